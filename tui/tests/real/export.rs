@@ -54,6 +54,18 @@ async fn an_export_moves_each_queue_in_its_order_and_is_imported_once() {
 }
 
 #[tokio::test]
+async fn a_later_export_skips_a_job_that_has_changed_since() {
+    let from = Cluster::start(1, "");
+    let to = Cluster::start(1, "");
+    from.run("pause default");
+    from.run("submit echo first --delay 1h");
+    assert_eq!(import(&to, &write_lines(&to, "first.jsonl", export(&from, ""))), (1, 0));
+    from.run("retry 1");
+    from.run("submit echo second");
+    assert_eq!(import(&to, &write_lines(&to, "later.jsonl", export(&from, ""))), (1, 1));
+}
+
+#[tokio::test]
 async fn a_bad_line_is_named_before_any_job_is_submitted() {
     let cluster = Cluster::with_options("--nodes 1 --groups 4");
     let good = json!({"handler": "echo"});

@@ -43,16 +43,18 @@ struct Exported {
 }
 
 /// Appends the line of a job from a list `with_details`.
-pub fn write(job: wire::Job, to: &mut Vec<u8>) {
-    let options = options_of(&job);
+pub fn write(job: wire::Job, now_ms: u64, to: &mut Vec<u8>) {
+    let options = options_of(&job, now_ms);
     serde_json::to_writer(&mut *to, &Exported { job: job.into(), options }).expect("no map has other keys than texts");
     to.push(b'\n');
 }
 
 /// Returns the options that [`Job`] lacks, unless they have their defaults.
-fn options_of(job: &wire::Job) -> BTreeMap<&'static str, Value> {
+fn options_of(job: &wire::Job, now_ms: u64) -> BTreeMap<&'static str, Value> {
     let Some(options) = &job.options else { return BTreeMap::new() };
-    let unique = options.unique.as_ref().map(|wire::Unique { key, until, period_ms, if_exists }| match period_ms {
+    // If the job has released its key, its copy would take that key from the copy of a later job.
+    let held = options.unique.as_ref().filter(|unique| holds(job, unique, now_ms));
+    let unique = held.map(|wire::Unique { key, until, period_ms, if_exists }| match period_ms {
         0 => json!({"key": key, "until": until, "if_exists": if_exists}),
         _ => json!({"key": key, "period_ms": period_ms, "if_exists": if_exists}),
     });
@@ -76,13 +78,23 @@ fn options_of(job: &wire::Job) -> BTreeMap<&'static str, Value> {
     all.into_iter().filter(|(_, value)| !is_default(value)).collect()
 }
 
+/// Returns whether a job still holds its unique key.
+fn holds(job: &wire::Job, unique: &wire::Unique, now_ms: u64) -> bool {
+    if unique.period_ms > 0 {
+        return now_ms < job.submitted_at_ms.saturating_add(unique.period_ms);
+    }
+    let has_released_at_start = unique.until == "started" && job.attempt > 0;
+    job.finished_at_ms.is_none() && !has_released_at_start
+}
+
 /// What an imported line says.
 #[derive(Debug, PartialEq)]
 pub struct Line {
     pub job: wire::NewJob,
     /// Names the job from which the line was exported, whatever became of it later.
     pub origin: Option<String>,
-    pub has_completed: bool,
+    /// The exported job was completed or cancelled, so nobody expects it to run.
+    pub was_closed: bool,
 }
 
 /// Reads a line.
@@ -98,24 +110,37 @@ pub fn read(line: &str) -> Result<Line, String> {
     let mut fields: BTreeMap<String, Box<RawValue>> = from_json(line.as_bytes()).map_err(explain)?;
     let text = |name: &str| fields.get(name).map(|value| value.get());
     let origin = text("id").zip(text("submitted_at_ms")).map(|(id, submitted_at_ms)| format!("{id} {submitted_at_ms}"));
-    let has_completed = text("state") == Some(r#""completed""#);
-    let has_id = fields.contains_key("id");
-    let count = fields.len();
-    fields.retain(|name, _| !OUTCOME.contains(&name.as_str()));
-    let job = if fields.len() == count {
-        from_json(line.as_bytes())
-    } else {
+    let was_closed = matches!(text("state"), Some(r#""completed""# | r#""cancelled""#));
+    // On any other line, a field such as `unique_key` is meant as an option, and must not be dropped.
+    let is_exported = fields.contains_key("submitted_at_ms");
+    let job = if is_exported {
+        fields.retain(|name, _| !OUTCOME.contains(&name.as_str()));
         from_json(&serde_json::to_vec(&fields).expect("the keys are texts"))
+    } else {
+        from_json(line.as_bytes())
     };
     let job = job.and_then(|job: NewJob| job.into_wire(None)).map_err(explain)?;
-    if has_id && let Some(parent) = job.after.iter().find(|after| after.job > 0) {
+    if origin.is_some() {
+        job.after.iter().try_for_each(check_carries_over)?;
+    }
+    Ok(Line { job, origin, was_closed })
+}
+
+/// Refuses a dependency of an exported job that would mean something else after the import.
+fn check_carries_over(wire::After { job, batch, if_failed }: &wire::After) -> Result<(), String> {
+    if *job > 0 {
         return Err(format!(
-            "after: job {} is an id from the export, and imported jobs get new ids; remove `after`, or remove `id` to \
-             wait for the job that has this id here",
-            parent.job
+            "after: job {job} is an id from the export, and imported jobs get new ids; remove `after`, or remove `id` \
+             to wait for the job that has this id here"
         ));
     }
-    Ok(Line { job, origin, has_completed })
+    if if_failed != "run" {
+        return Err(format!(
+            "after: batch {batch} may have had a failure before the export, and an imported batch starts afresh; \
+             remove `id` to wait only for the jobs that the batch has here"
+        ));
+    }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -125,7 +150,17 @@ mod tests {
     use super::*;
 
     fn exported(new: &wire::NewJob) -> String {
-        let job = wire::Job {
+        line_of(listed(new), 0)
+    }
+
+    fn line_of(job: wire::Job, now_ms: u64) -> String {
+        let mut line = Vec::new();
+        write(job, now_ms, &mut line);
+        String::from_utf8(line).unwrap()
+    }
+
+    fn listed(new: &wire::NewJob) -> wire::Job {
+        wire::Job {
             id: 7,
             state: wire::JobState::Completed.into(),
             result: vec![0xff].into(),
@@ -141,10 +176,7 @@ mod tests {
             batch: new.batch.clone(),
             options: Some(Box::new(new.clone())),
             ..wire::Job::default()
-        };
-        let mut line = Vec::new();
-        write(job, &mut line);
-        String::from_utf8(line).unwrap()
+        }
     }
 
     fn job_with_every_option() -> wire::NewJob {
@@ -163,13 +195,14 @@ mod tests {
             let job = wire::NewJob { payload: payload.into(), ..job_with_every_option() };
             let line = exported(&job);
             prop_assert_eq!(line.matches('\n').count(), 1);
-            prop_assert_eq!(read(&line), Ok(Line { job, origin: Some("7 0".into()), has_completed: true }));
+            prop_assert_eq!(read(&line), Ok(Line { job, origin: Some("7 0".into()), was_closed: true }));
         }
     }
 
     #[test]
     fn a_payload_keeps_its_bytes_when_other_fields_are_dropped() {
-        let job = read(r#"{"id": 1, "handler": "h", "payload": {"b": 1.0,  "a": 2}, "priority": 1.0}"#).unwrap().job;
+        let line = r#"{"submitted_at_ms": 1, "handler": "h", "payload": {"b": 1.0,  "a": 2}, "priority": 1.0}"#;
+        let job = read(line).unwrap().job;
         assert_eq!((&job.payload[..], job.priority), (&br#"{"b": 1.0,  "a": 2}"#[..], Some(1)));
     }
 
@@ -181,8 +214,48 @@ mod tests {
     }
 
     #[test]
+    fn an_exported_job_cannot_depend_on_the_outcome_of_a_batch() {
+        for (if_failed, is_accepted) in [("cancel", false), ("only", false), ("run", true)] {
+            let line = json!({"handler": "h", "after": [{"batch": "b", "if_failed": if_failed}]});
+            let job = read(&line.to_string()).unwrap().job;
+            assert_eq!(read(&exported(&job)).is_ok(), is_accepted, "{if_failed}");
+        }
+    }
+
+    #[test]
+    fn only_the_holder_of_a_unique_key_is_exported_with_it() {
+        let keeps_key = |unique: Value, attempt, finished_at_ms, now_ms| {
+            let new = read(&json!({"handler": "h", "unique": unique}).to_string()).unwrap().job;
+            let job = wire::Job { attempt, finished_at_ms, submitted_at_ms: 100, ..listed(&new) };
+            read(&line_of(job, now_ms)).unwrap().job.unique.is_some()
+        };
+        assert!(keeps_key(json!({"key": "u", "until": "finished"}), 1, None, 100));
+        assert!(!keeps_key(json!({"key": "u", "until": "finished"}), 1, Some(100), 100));
+        assert!(keeps_key(json!({"key": "u", "until": "started"}), 0, None, 100));
+        assert!(!keeps_key(json!({"key": "u", "until": "started"}), 1, None, 100));
+        assert!(keeps_key(json!({"key": "u", "period_ms": 50}), 1, Some(100), 149));
+        assert!(!keeps_key(json!({"key": "u", "period_ms": 50}), 0, None, 150));
+    }
+
+    #[test]
+    fn a_job_that_was_cancelled_is_closed_like_a_completed_one() {
+        for (state, is_closed) in [("completed", true), ("cancelled", true), ("discarded", false), ("running", false)] {
+            let line = json!({"id": 1, "submitted_at_ms": 1, "state": state, "handler": "h"});
+            assert_eq!(read(&line.to_string()).unwrap().was_closed, is_closed, "{state}");
+        }
+    }
+
+    #[test]
+    fn a_line_that_was_not_exported_loses_no_field() {
+        for field in ["unique_key", "scheduled_at_ms", "state", "id"] {
+            let refusal = read(&json!({"handler": "h", field: 1}).to_string()).unwrap_err();
+            assert!(refusal.starts_with(field), "{refusal}");
+        }
+    }
+
+    #[test]
     fn a_misspelt_field_and_an_early_end_are_named() {
         assert!(read(r#"{"id": 1, "handler": "h"#).unwrap_err().contains("EOF"));
-        assert!(read(r#"{"id": 1, "handler": "h", "paylod": 1}"#).unwrap_err().starts_with("paylod: "));
+        assert!(read(r#"{"submitted_at_ms": 1, "handler": "h", "paylod": 1}"#).unwrap_err().starts_with("paylod: "));
     }
 }

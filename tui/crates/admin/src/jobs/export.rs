@@ -63,7 +63,8 @@ pub(super) async fn export(client: &Client, filter: &JobFilter, context: &Contex
     while let Some(jobs) = fetched.try_next().await? {
         done += jobs.len() as u64;
         let mut lines = Vec::new();
-        jobs.into_iter().rev().for_each(|job| raftdeck_http::lines::write(job, &mut lines));
+        let now_ms = raftdeck_text::now_ms();
+        jobs.into_iter().rev().for_each(|job| raftdeck_http::lines::write(job, now_ms, &mut lines));
         if context.out.columns.is_some() {
             progress.clear();
         }

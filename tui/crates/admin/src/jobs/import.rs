@@ -25,6 +25,7 @@ use raftdeck_shared::{
     wire::{NewJob, Submitted},
 };
 use serde::Serialize;
+use tonic::Code;
 
 use super::{
     import_keys::Keys,
@@ -44,8 +45,8 @@ pub struct Import {
     /// The idempotency keys of the jobs begin with this one.
     key: String,
     jobs: u64,
-    /// How many lines were exported from completed jobs.
-    completed: u64,
+    /// How many lines were exported from completed or cancelled jobs.
+    closed: u64,
 }
 
 #[derive(Default, Serialize)]
@@ -73,22 +74,23 @@ impl Import {
         while let Some(Bulk { lines, jobs }) = bulks.next_bulk()? {
             let checked = client.check_jobs(jobs, CALL_TIMEOUT).await?;
             if let Some(line) = checked.position.and_then(|position| lines.get(position as usize)) {
-                return Err(input.at_line(*line, &checked.refusal).into());
+                return Err(input.at_line(line.number, &checked.refusal).into());
             }
             progress.count("checking jobs", bulks.jobs, None);
         }
         let key = key.map_or_else(|| bulks.keys.of_import(), str::to_owned);
-        let Bulks { jobs, completed, .. } = bulks;
-        Ok(Import { input, key, jobs, completed })
+        let Bulks { jobs, closed, .. } = bulks;
+        Ok(Import { input, key, jobs, closed })
     }
 
     pub(super) fn preview(&self) -> Preview {
         let jobs = count_jobs(self.jobs);
         let mut preview = Preview::new(format!("Import {jobs}?"), "no line is bad", format!("up to {jobs} more"));
-        if self.completed > 0 {
+        if self.closed > 0 {
             preview.warn_of_unnamed([format!(
-                "{} completed before the export, and would run again; `jobs --export --state unfinished` leaves them out",
-                count_jobs(self.completed)
+                "{} would run although completed or cancelled before the export; \
+                 `jobs --export --state unfinished` leaves such jobs out",
+                count_jobs(self.closed)
             )]);
         }
         preview
@@ -135,14 +137,26 @@ impl Import {
 async fn submit_part(client: &Client, Bulk { lines, jobs }: Bulk) -> Result<Vec<Submitted>, (u64, ClientError)> {
     match client.submit_bulk(jobs.clone(), CALL_TIMEOUT).await {
         Err(ClientError::Refused { .. }) => {}
-        outcome => return outcome.map_err(|error| (lines[0], error)),
+        outcome => return outcome.map_err(|error| (lines[0].number, error)),
     }
     // Only single jobs tell us which line is refused.
     let mut submitted = Vec::new();
     for (line, job) in lines.into_iter().zip(jobs) {
-        submitted.extend(client.submit_bulk(vec![job], CALL_TIMEOUT).await.map_err(|error| (line, error))?);
+        let is_copy = line.is_copy && !can_be_refused_as_not_unique(&job);
+        match client.submit_bulk(vec![job], CALL_TIMEOUT).await {
+            Ok(job) => submitted.extend(job),
+            // An earlier export had this job, whose time or options have changed since, as by a failed attempt.
+            Err(ClientError::Refused { code: Code::AlreadyExists, .. }) if is_copy => {
+                submitted.push(Submitted { duplicate: true, ..Submitted::default() });
+            }
+            Err(error) => return Err((line.number, error)),
+        }
     }
     Ok(submitted)
+}
+
+fn can_be_refused_as_not_unique(job: &NewJob) -> bool {
+    job.unique.as_ref().is_some_and(|unique| !matches!(unique.if_exists.as_str(), "" | "return"))
 }
 
 /// A file that can be read twice.
@@ -178,7 +192,7 @@ impl Input {
         file.rewind().with_context(|| format!("cannot read {}", self.name))?;
         let text = DecodeReaderBytesBuilder::new().utf8_passthru(true).strip_bom(true).build(file);
         let text = BufReader::new(text);
-        Ok(Bulks { input: self, key, text, keys: Keys::new(), line: 0, jobs: 0, completed: 0, left_over: None })
+        Ok(Bulks { input: self, key, text, keys: Keys::new(), line: 0, jobs: 0, closed: 0, left_over: None })
     }
 
     fn at_line(&self, line: u64, why: &str) -> String {
@@ -186,10 +200,18 @@ impl Input {
     }
 }
 
-/// As many jobs as one request can hold, with their line numbers.
+/// The line that a job comes from.
+#[derive(Clone, Copy)]
+struct Source {
+    number: u64,
+    /// The job's idempotency key names the exported job.
+    is_copy: bool,
+}
+
+/// As many jobs as one request can hold, with their lines.
 #[derive(Default)]
 struct Bulk {
-    lines: Vec<u64>,
+    lines: Vec<Source>,
     jobs: Vec<NewJob>,
 }
 
@@ -215,45 +237,46 @@ struct Bulks<'a> {
     keys: Keys,
     line: u64,
     jobs: u64,
-    completed: u64,
-    /// The job on `line`, if it did not fit into the last bulk.
-    left_over: Option<NewJob>,
+    closed: u64,
+    /// The job that did not fit into the last bulk.
+    left_over: Option<(Source, NewJob)>,
 }
 
 impl Bulks<'_> {
     fn next_bulk(&mut self) -> Result<Option<Bulk>, Failure> {
         let mut bulk = Bulk::default();
         let mut bytes = 0;
-        while let Some(job) = self.next_job().map_err(|why| self.input.at_line(self.line, &why))? {
+        while let Some((source, job)) = self.next_job().map_err(|why| self.input.at_line(self.line, &why))? {
             bytes += job.encoded_len();
             if bulk.jobs.len() == BULK_JOBS_MAX || (bytes > BULK_BYTES_MAX && !bulk.jobs.is_empty()) {
-                self.left_over = Some(job);
+                self.left_over = Some((source, job));
                 break;
             }
-            bulk.lines.push(self.line);
+            bulk.lines.push(source);
             bulk.jobs.push(job);
         }
         Ok((!bulk.jobs.is_empty()).then_some(bulk))
     }
 
-    fn next_job(&mut self) -> Result<Option<NewJob>, String> {
-        if let Some(job) = self.left_over.take() {
-            return Ok(Some(job));
+    fn next_job(&mut self) -> Result<Option<(Source, NewJob)>, String> {
+        if self.left_over.is_some() {
+            return Ok(self.left_over.take());
         }
         let Some(text) = self.next_line()? else { return Ok(None) };
         let line = lines::read(&text)?;
-        let key = self.keys.of_line(&line, &text);
+        let key = self.keys.of_line(self.key, &line, &text);
         let mut job = line.job;
+        let source = Source { number: self.line, is_copy: line.origin.is_some() && job.idempotency_key.is_empty() };
         if job.payload.len() > PAYLOAD_BYTES_MAX {
             return Err(too_large(job.payload.len() as u64));
         }
         if job.idempotency_key.is_empty() {
-            job.idempotency_key = format!("{}/{key}", self.key);
+            job.idempotency_key = key;
         }
         job.allow_unknown_handler |= self.input.allows_unknown_handlers;
         self.jobs += 1;
-        self.completed += u64::from(line.has_completed);
-        Ok(Some(job))
+        self.closed += u64::from(line.was_closed);
+        Ok(Some((source, job)))
     }
 
     /// Returns the next line that is not blank, trimmed.
@@ -300,7 +323,8 @@ mod tests {
         assert!(bulks[0].jobs[0].idempotency_key.starts_with("k/") && bulks[0].jobs[1].idempotency_key == "own");
         for bytes in [saved.clone().into_bytes(), saved.encode_utf16().flat_map(u16::to_le_bytes).collect()] {
             let (saved_digest, saved) = read(&bytes).unwrap();
-            assert_eq!((&saved_digest, &saved[0].jobs, &saved[0].lines[..]), (&digest, &bulks[0].jobs, &[2, 4][..]));
+            assert_eq!((&saved_digest, &saved[0].jobs), (&digest, &bulks[0].jobs));
+            assert_eq!(Vec::from_iter(saved[0].lines.iter().map(|line| line.number)), [2, 4]);
         }
     }
 
@@ -308,7 +332,7 @@ mod tests {
     fn a_bulk_ends_at_either_limit() {
         let line = |bytes| format!("{{\"handler\":\"a\",\"payload\":\"{}\"}}\n", "x".repeat(bytes));
         let (_, bulks) = read((line(1).repeat(1001) + &line(PAYLOAD_BYTES_MAX).repeat(4)).as_bytes()).unwrap();
-        let firsts = Vec::from_iter(bulks.iter().map(|bulk| (bulk.lines[0], bulk.jobs.len())));
+        let firsts = Vec::from_iter(bulks.iter().map(|bulk| (bulk.lines[0].number, bulk.jobs.len())));
         assert_eq!(firsts, [(1, 1000), (1001, 4), (1005, 1)]);
     }
 
