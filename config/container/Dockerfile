@@ -1,13 +1,12 @@
 # An image with Raftdeck, the libraries that it needs, the public certificate authorities, and nothing else. Build it in the root of the repository:
 #   config/package/build-programs
 #   docker build --tag raftdeck --file config/container/Dockerfile .
-# PROFILE is the folder of the binaries in target/. BASE must be as new as the system on which they were built.
+# BASE must be as new as the system on which the binaries were built.
 ARG BASE=debian:stable-slim
 FROM ${BASE} AS files
 ARG AUTHORITIES=/etc/ssl/certs/ca-certificates.crt
 RUN [ -e $AUTHORITIES ] || { apt-get update && apt-get install --yes --no-install-recommends ca-certificates; }
-ARG PROFILE=release
-COPY target/${PROFILE}/raftdeck target/${PROFILE}/raftdeck-node /usr/local/bin/
+COPY target/release/raftdeck target/release/raftdeck-node /usr/local/bin/
 RUN mkdir -p /image/backups /image/data /image/etc/raftdeck/certs /image/tmp && \
     cp --dereference --parents $AUTHORITIES /image && \
     ! ldd /usr/local/bin/raftdeck* | grep "not found" && \

@@ -2,8 +2,8 @@
 name: raftdeck
 
 x-node: &node
-  build: { context: ../.., dockerfile: config/container/Dockerfile, args: { PROFILE: "${RAFTDECK_PROFILE:-release}" } }
   image: raftdeck
+  pull_policy: never
   restart: unless-stopped
   # Running jobs have 10 s to finish, and the node needs a few more to give the others back.
   stop_grace_period: 20s
@@ -45,6 +45,8 @@ services:
 
   n1:
     <<: *node
+    # This builds the image of all services. Several builds of one image would race for its name.
+    build: { context: ../.., dockerfile: config/container/Dockerfile }
     environment: { RAFTDECK_NODE: n1 }
     ports: ["127.0.0.1:7101:7101", "127.0.0.1:7301:7301"]
     volumes: ["./cluster.toml:/etc/raftdeck/cluster.toml:ro", "certificates:/etc/raftdeck/certs:ro", "n1:/data"]
