@@ -55,5 +55,5 @@ jobs:
         with:
           persist-credentials: false
       - run: rustup update stable && rustup default stable
-      - run: cargo build --workspace && target/debug/raftdeck demo
+      - run: cargo build --workspace --bins && target/debug/raftdeck demo
       - run: cargo test --workspace

@@ -6,8 +6,8 @@ import time
 from pathlib import Path
 
 from programs import Programs, wait_for
-from screenshots import READING_TIME_S, capture
-from terminal import ROWS, SESSION, Terminal, opened
+from screenshots import READING_TIME_S, draw, shot
+from terminal import COLUMNS, ROWS, SESSION, Terminal, opened
 
 
 def step_to(terminal: Terminal, pattern: str) -> re.Match[str]:
@@ -32,7 +32,7 @@ def main() -> None:
         terminal.expect("stored on 1 of 5")
         step_to(terminal, "wins term 2")
         time.sleep(READING_TIME_S)
-        capture(terminal, SESSION, ROWS, "stopped-clock")
+        draw([shot(terminal, SESSION)], COLUMNS, ROWS, "stopped-clock")
         print(terminal.screen())
         terminal.press("p", "q")
         terminal.expect("ended 0")

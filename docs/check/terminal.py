@@ -50,11 +50,11 @@ class Terminal:
 
 
 @contextmanager
-def opened(programs: Programs) -> Iterator[Terminal]:
+def opened(programs: Programs, columns: int = COLUMNS, rows: int = ROWS) -> Iterator[Terminal]:
     """Opens a shell in an empty folder."""
     with programs.home() as home:
         terminal = Terminal(programs, home)
-        terminal.tmux("new-session", "-d", "-s", SESSION, "-x", str(COLUMNS), "-y", str(ROWS), SHELL)
+        terminal.tmux("new-session", "-d", "-s", SESSION, "-x", str(columns), "-y", str(rows), SHELL)
         terminal.tmux("set-environment", "-g", "COLORTERM", "truecolor")
         try:
             yield terminal

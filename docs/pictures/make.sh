@@ -29,3 +29,4 @@ done
 # The tutorial runs on real nodes, so its leaders and times differ between runs.
 python3 ../check/screenshots.py "$(dirname "$program")"
 python3 ../check/stopped_clock.py "$(dirname "$program")"
+python3 ../check/film.py "$(dirname "$program")"

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Records real nodes in slow motion, and draws the README's film and the pictures of the guide to faults. make.sh calls it in this folder.
+# Records real nodes in slow motion, and draws the pictures of the guide to faults. make.sh calls it in this folder.
 set -eu
 dir=$(mktemp -d)
 unset TMUX
@@ -43,6 +43,5 @@ sleep 1
 # Its outcome is unknown, as intended.
 call submit echo lost --node "$old" || true
 wait
-draw split partition --size 120x40 --at 600ms --for 20s
 draw split minority --size 80x24 --at 13s
 draw split overwritten --size 80x24 --at 20s

@@ -1,6 +1,8 @@
 //! Draws a captured terminal with the console's SVG renderer, for the pictures of the manual that show more than the console.
 //!
-//! Usage: `tmux capture-pane -p -e -N | capture_to_svg COLUMNS ROWS > picture.svg`
+//! Usage: `tmux capture-pane -p -e -N | capture_to_svg COLUMNS ROWS FRAME_MS > picture.svg`
+//!
+//! Several captures with form feeds between them give a film, in which each lasts `FRAME_MS`.
 
 use std::{
     io::{self, Read as _},
@@ -38,12 +40,7 @@ fn crossed_out_as_italic(capture: &str) -> String {
         .fold(capture.to_owned(), |text, start| text.replace(&format!("{start}9m"), &format!("{start}3m")))
 }
 
-fn main() -> anyhow::Result<()> {
-    let size: Vec<NonZeroU16> = std::env::args().skip(1).map(|number| number.parse()).collect::<Result<_, _>>()?;
-    let [columns, rows] = size[..] else { bail!("usage: capture_to_svg COLUMNS ROWS") };
-    let mut capture = String::new();
-    io::stdin().read_to_string(&mut capture)?;
-
+fn screen(capture: &str, columns: NonZeroU16, rows: NonZeroU16) -> Buffer {
     let mut terminal = vt100::Parser::new(rows, columns, 0);
     terminal.process(crossed_out_as_italic(capture.trim_end_matches('\n')).replace('\n', "\r\n").as_bytes());
     let mut buffer = Buffer::empty(Rect::new(0, 0, columns.get(), rows.get()));
@@ -52,6 +49,19 @@ fn main() -> anyhow::Result<()> {
             buffer[position].set_symbol(if cell.has_contents() { cell.contents() } else { " " }).set_style(style(cell));
         }
     }
-    print!("{}", svg(&[(buffer, 0)], Theme::Dark));
+    buffer
+}
+
+fn main() -> anyhow::Result<()> {
+    let arguments = Vec::from_iter(std::env::args().skip(1));
+    let [columns, rows, frame_ms] = &arguments[..] else { bail!("usage: capture_to_svg COLUMNS ROWS FRAME_MS") };
+    let mut captures = String::new();
+    io::stdin().read_to_string(&mut captures)?;
+
+    let mut screens = Vec::new();
+    for capture in captures.split('\x0c') {
+        screens.push((screen(capture, columns.parse()?, rows.parse()?), frame_ms.parse()?));
+    }
+    print!("{}", svg(&screens, Theme::Dark));
     Ok(())
 }
