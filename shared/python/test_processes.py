@@ -414,10 +414,11 @@ def test_the_command_exits_if_a_hook_fails_at_the_first_start(cluster, tmp_path,
     assert 'app.py", line 4' in ended.stderr
 
 
-@pytest.mark.parametrize("call", ["connect()", "worker.on_startup(connect)"])
+@pytest.mark.parametrize(("place", "call"), [("import", "connect()"), ("hook", "worker.on_startup(connect)")])
 def test_the_command_outlasts_a_restart_that_cannot_load_the_application(
-    cluster, client, name, cleanup, tmp_path, call
+    cluster, client, name, cleanup, tmp_path, place, call
 ):
+    name += f"_{place}"  # The cluster still lists the worker of the other case.
     Path(tmp_path, "app.py").write_text(
         "import os, raftdeck\n"
         "def connect():\n"
