@@ -3,16 +3,17 @@
 import base64
 import http.client
 import json
+import random
 import ssl
 import subprocess
 import tempfile
 import time
 import tomllib
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from itertools import islice
 from pathlib import Path
-from socket import socket
+from socket import create_server
 from typing import Any
 
 Json = dict[str, Any]
@@ -21,6 +22,9 @@ BULK_JOBS = 1000
 TXN_PUTS = 100
 WATCHES_PER_CONNECTION = 1000
 TIMEOUT_S = 120
+
+# Below the ports that `up` picks by itself, and those that the kernel gives to outgoing connections.
+PORTS = range(16_000, 16_900)
 
 # No node runs the jobs of this handler, so they stay as a benchmark leaves them.
 HANDLER = "work"
@@ -48,11 +52,14 @@ def until(what: str, holds: Callable[[], object]) -> None:
         time.sleep(0.002)
 
 
-def free_port() -> int:
-    with socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        port: int = probe.getsockname()[1]
-        return port
+def port_options() -> str:
+    """Returns the options of `up` for free ports. The next node's HTTP port is 1 higher, and its etcd port 10."""
+    for first in random.sample(PORTS, len(PORTS)):
+        with ExitStack() as listeners, suppress(OSError):
+            for offset in (0, 1, 2, 10, 20, 30):
+                listeners.enter_context(create_server(("127.0.0.1", first + offset)))
+            return f"--http-port {first} --etcd-port {first + 10}"
+    raise Failure(f"expected free ports from {PORTS.start} to {PORTS.stop}")
 
 
 class Cluster:
@@ -66,7 +73,7 @@ class Cluster:
     def start(self) -> None:
         handlers = self.folder / "handlers.toml"
         handlers.write_text(f"[handlers.{HANDLER}]\nexternal = true\n")
-        ports = f"--http-port {free_port()} --etcd-port {free_port()}"
+        ports = port_options()
         self.run(f"up --bg --nodes 3 --groups {self.groups} --tls --enable-faults --handlers {handlers} {ports}")
         self.nodes: list[Json] = tomllib.loads((self.folder / "cluster/cluster.toml").read_text())["nodes"]
         certs = self.folder / "cluster/certs"
