@@ -46,7 +46,7 @@ sys.exit(any([os.waitpid(pid, 0)[1] for pid in children]))
 """
 
 WORKER = """
-import ctypes, multiprocessing, os, sys, time
+import asyncio, ctypes, multiprocessing, os, sys, time
 import raftdeck.worker
 from raftdeck import Client, Worker
 raftdeck.worker.STUCK_AFTER = 0.1
@@ -73,6 +73,12 @@ def hang(job):
     if job.payload:
         gil(job)
     time.sleep(600)
+
+async def hang_in_thread(job):
+    await asyncio.to_thread(hang, job)
+
+async def leave_thread(job):
+    asyncio.get_running_loop().run_in_executor(None, time.sleep, 600)
 
 worker.handler(sys.argv[2])(globals()[sys.argv[3]])
 worker.run()
@@ -189,8 +195,15 @@ def test_a_job_that_has_killed_twice_spares_those_with_one_attempt(client, name,
     assert {client.wait(job.id, TIMEOUT).state for job in others} == {wire.JOB_STATE_COMPLETED}
 
 
-def test_a_worker_says_that_it_is_stuck(client, name, cleanup, spawn):
-    worker = spawn(name, "hang")
+def test_a_job_completes_without_waiting_for_a_thread_that_it_has_left(name, spawn, run_job):
+    spawn(name, "leave_thread")
+    assert run_job().state == wire.JOB_STATE_COMPLETED
+
+
+@pytest.mark.parametrize("handler", ["hang", "hang_in_thread"])
+def test_a_worker_says_that_it_is_stuck(client, name, cleanup, spawn, handler):
+    name += handler
+    worker = spawn(name, handler)
     reader = cleanup.enter_context(ThreadPoolExecutor())
     cleanup.callback(worker.kill)
 

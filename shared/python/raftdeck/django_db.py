@@ -4,15 +4,11 @@ This module never imports Django, and does nothing unless the application has co
 """
 
 import sys
-from collections.abc import AsyncIterator, Callable
-from concurrent.futures import Future, ThreadPoolExecutor
+from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
-from typing import Any, ParamSpec, TypeVar
+from typing import Any
 
 from .leases import logger
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 
 def close_old_connections() -> None:
@@ -44,20 +40,6 @@ async def own_thread() -> AsyncIterator[None]:
         finally:
             if _imported("django.db", "connections"):
                 await _imported("asgiref.sync", "sync_to_async")(close_connections)()
-
-
-class ClosingExecutor(ThreadPoolExecutor):
-    """The executor for `asyncio.to_thread`. Its threads belong to no job, so each call counts as a request."""
-
-    def submit(self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
-        def call() -> T:
-            close_old_connections()
-            try:
-                return function(*args, **kwargs)
-            finally:
-                close_old_connections()
-
-        return super().submit(call)
 
 
 def _connections() -> list[Any]:

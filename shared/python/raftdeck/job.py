@@ -109,7 +109,8 @@ class Job:
         self._steps = {step.name: step.value for step in claimed.steps}
         self._unstorable: list[tuple[str, Exception]] = []  # failed steps, with the error that the handler saw
         self._steps_running = 0
-        self._steps_changed = threading.Condition()
+        self._calls_running = 0  # of `asyncio.to_thread`
+        self._threads_changed = threading.Condition()  # guards these two counts
         self._interrupted = threading.Event()
         self._interrupted_at = float("inf")
         self._awaits_cluster = False
@@ -188,9 +189,14 @@ class Job:
         return not self._awaits_cluster and clock.monotonic() - self._interrupted_at >= seconds
 
     def _count_steps(self, change: int) -> None:
-        with self._steps_changed:
+        with self._threads_changed:
             self._steps_running += change
-            self._steps_changed.notify_all()
+            self._threads_changed.notify_all()
+
+    def _count_calls(self, change: int) -> None:
+        with self._threads_changed:
+            self._calls_running += change
+            self._threads_changed.notify_all()
 
     def _interrupt(self, reason: str) -> None:
         if not self._reason:
@@ -229,8 +235,10 @@ class Job:
             stop.cancel()
         asyncio.run_coroutine_threadsafe(run(), loop)
         error = ended.exception()
-        with self._steps_changed:  # Cancelling a task does not stop the thread that runs its step.
-            self._steps_changed.wait_for(lambda: not self._steps_running)
+        with self._threads_changed:  # Cancelling a task does not stop the threads that work for it.
+            self._threads_changed.wait_for(lambda: not self._steps_running)
+            if self._reason:
+                self._threads_changed.wait_for(lambda: not self._calls_running)
         if isinstance(error, asyncio.CancelledError):
             self.check()
         if error is not None:

@@ -1,21 +1,24 @@
-"""The threads that run handlers.
-
-`ThreadPoolExecutor` does not fit, because it waits for its threads at exit, and a handler may never end.
-"""
+"""The threads that run handlers, and those that run the blocking calls of async handlers."""
 
 import contextvars
 import queue
 import threading
 from collections.abc import Callable
+from concurrent.futures import Future, ThreadPoolExecutor
+from typing import ParamSpec, TypeVar
 
 from . import django_db
+from .job import running_job
+
+P = ParamSpec("P")
+T = TypeVar("T")
 
 
 class HandlerThreads:
     """Keeps its threads from job to job, and with them what is local to a thread, such as a database connection.
 
     A job that does not complete may leave a transaction half done, which the next job would commit. So its thread is
-    replaced.
+    replaced. `ThreadPoolExecutor` does not fit, because it waits for its threads at exit, and a handler may never end.
     """
 
     def __init__(self) -> None:
@@ -45,3 +48,25 @@ class HandlerThreads:
                 self._start_thread()
                 break
         django_db.close_connections()
+
+
+class CallThreads(ThreadPoolExecutor):
+    """The executor for `asyncio.to_thread`.
+
+    Its threads serve many jobs, so each call counts as a request for Django. A job knows its calls, so that the worker
+    notices one that hangs after a cancellation. Otherwise such calls would silently use up the threads.
+    """
+
+    def submit(self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
+        def call() -> T:
+            django_db.close_old_connections()
+            try:
+                return function(*args, **kwargs)
+            finally:
+                django_db.close_old_connections()
+
+        future = super().submit(call)
+        if job := running_job.get(None):
+            job._count_calls(1)
+            future.add_done_callback(lambda _: job._count_calls(-1))
+        return future

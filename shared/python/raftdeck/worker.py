@@ -31,7 +31,7 @@ from .keeper import IfStuck
 from .leases import LEASES_MAX, RELEASED, End, Lease, Outcome
 from .options import JobOptions
 from .task import Task, TaskDecorator
-from .threads import HandlerThreads
+from .threads import CallThreads, HandlerThreads
 from .values import BUILT_IN_HANDLERS, Duration, Value, process_name, to_seconds
 
 # All times are in seconds.
@@ -370,7 +370,7 @@ class Worker:
         with self._changed:
             if not self._loop:
                 self._loop = asyncio.new_event_loop()
-                self._loop.set_default_executor(django_db.ClosingExecutor(thread_name_prefix="raftdeck"))
+                self._loop.set_default_executor(CallThreads(thread_name_prefix="raftdeck"))
                 threading.Thread(target=self._run_loop, args=(self._loop,), name="raftdeck", daemon=True).start()
             return self._loop
 
