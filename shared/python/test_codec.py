@@ -4,7 +4,7 @@ import functools
 import json
 import math
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import date, datetime, time, timedelta, timezone
 from decimal import Decimal
 from enum import Enum
@@ -18,6 +18,7 @@ from hypothesis import strategies as st
 from pydantic import BaseModel, Field, SecretStr
 from raftdeck.codec import Codec
 from raftdeck.function_codec import FunctionCodec
+from typing_extensions import TypedDict
 
 
 class Colour(Enum):
@@ -133,3 +134,34 @@ def test_a_result_without_an_exact_type_is_kept_as_json():
         codec.encode({1: "one", "1": "another"})
     with pytest.raises(TypeError, match="would arrive as"):
         Codec(SecretStr, "the result", is_result=True).encode(SecretStr("only stars would be stored"))
+
+
+@dataclass
+class Refund:
+    order: int
+    label: str = field(init=False, default="refund")
+
+
+class RefundModel(BaseModel):
+    order: int
+
+
+class RefundDict(TypedDict):
+    order: int
+
+
+@pytest.mark.parametrize("kind", [Refund, RefundModel, RefundDict])
+def test_a_field_that_only_newer_code_knows_is_not_dropped_from_an_argument(kind):
+    codec, known = Codec(list[kind], "the argument"), [kind(order=1)]
+    assert codec.decode(codec.encode(known)) == known
+    with pytest.raises(ValueError, match=r"0\.cents"):
+        codec.decode(b'[{"order": 1, "cents": 500}]')
+    assert Codec(kind, "the result", is_result=True).decode(b'{"order": 1, "cents": 500}') == known[0]
+
+
+@pytest.mark.parametrize(("extra", "kept"), [("allow", {"order": 1, "cents": 500}), ("ignore", {"order": 1})])
+def test_a_model_may_decide_about_unknown_fields_itself(extra, kept):
+    class Lenient(BaseModel, extra=extra):
+        order: int
+
+    assert dict(Codec(list[Lenient], "the argument").decode(b'[{"order": 1, "cents": 500}]')[0]) == kept

@@ -11,12 +11,12 @@ import math
 from collections.abc import Iterable, Sequence
 from datetime import datetime, timezone
 from types import GenericAlias
-from typing import Any, get_args, get_origin
+from typing import Any, Literal, get_args, get_origin
 
 from pydantic import BaseModel, PydanticUserError, TypeAdapter, ValidationError
 from pydantic_core import SchemaSerializer, SchemaValidator, to_json
 
-from .json_forms import adjusted, unset_fields
+from .json_forms import adjusted, decides_on_unknown_fields, unset_fields
 
 CONFIG: Any = {"ser_json_bytes": "base64", "val_json_bytes": "base64", "ser_json_inf_nan": "strings"}
 
@@ -39,12 +39,14 @@ class Codec:
         schema = adjusted(adapter.core_schema)
         self._writer = SchemaSerializer(schema, CONFIG)
         self._reader = SchemaValidator(schema, CONFIG)
+        # During a deploy, an older worker must not run a task with only the part of an argument that it knows.
+        self._extra: Literal["forbid"] | None = None if is_result or decides_on_unknown_fields(schema) else "forbid"
 
     def encode(self, value: object) -> bytes:
         try:
-            left_out = unset_fields((value,)) or None
+            left_out = unset_fields((value,), is_result=self._is_result) or None
             text = self._writer.to_json((value,), exclude=left_out, by_alias=True, round_trip=True, warnings=False)
-            (arriving,) = self._reader.validate_json(text)
+            (arriving,) = self._reader.validate_json(text, extra=self._extra)
         except (TypeError, ValueError, AttributeError, RecursionError) as error:
             raise TypeError(f"{self._expected}, got {value!r:.80}: {_cause(error)}") from error
         if not self._is_same(arriving, value, text):
@@ -55,7 +57,7 @@ class Codec:
 
     def decode(self, text: bytes) -> Any:
         try:
-            return self._reader.validate_json(b"[" + text + b"]")[0]
+            return self._reader.validate_json(b"[" + text + b"]", extra=self._extra)[0]
         except ValidationError as error:
             raise ValueError(f"{self._expected}, got {text.decode(errors='replace'):.80}: {_cause(error)}") from None
 

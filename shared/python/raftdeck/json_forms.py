@@ -27,6 +27,15 @@ def adjusted(schema: Any) -> Any:
     return {key: part if key in ("default", "metadata") else adjusted(part) for key, part in schema.items()}
 
 
+def decides_on_unknown_fields(schema: Any) -> bool:
+    """Whether a class in a core schema sets pydantic's `extra` to accept fields that it does not know."""
+    if isinstance(schema, list | tuple):
+        return any(map(decides_on_unknown_fields, schema))
+    if not isinstance(schema, dict):
+        return False
+    return schema.get("extra_fields_behavior") in ("allow", "ignore") or decides_on_unknown_fields([*schema.values()])
+
+
 def _write_time(moment: object, write: core_schema.SerializerFunctionWrapHandler) -> object:
     """Appends the zone as RFC 9557 does, since an offset alone is wrong after the next change of the clocks."""
     text = write(moment)
@@ -47,7 +56,7 @@ def _read_time(text: object, read: core_schema.ValidatorFunctionWrapHandler) -> 
     return moment.astimezone(zone) if moment.tzinfo else moment.replace(tzinfo=zone)
 
 
-def unset_fields(value: object) -> dict[Any, Any]:
+def unset_fields(value: object, *, is_result: bool) -> dict[Any, Any]:
     """Returns the fields to leave out, in the form of pydantic's `exclude`, so that models arrive with them unset."""
     left_out: dict[Any, Any] = {}
     parts: dict[Any, Any] = {}
@@ -58,11 +67,14 @@ def unset_fields(value: object) -> dict[Any, Any]:
                 left_out[name] = True
     elif dataclasses.is_dataclass(value):
         parts = {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
+        if not is_result:  # The reader of an argument takes a field without `init` for an unknown one.
+            left_out = {field.name: True for field in dataclasses.fields(value) if not field.init}
     elif isinstance(value, list | tuple):
         parts = dict(enumerate(value))
     elif isinstance(value, dict):
         parts = value
-    return {key: inner for key, part in parts.items() if (inner := unset_fields(part))} | left_out
+    inside = {key: unset_fields(part, is_result=is_result) for key, part in parts.items()}
+    return {key: fields for key, fields in inside.items() if fields} | left_out
 
 
 def _is_filled_in_again(field: FieldInfo, value: object) -> bool:
