@@ -4,7 +4,7 @@ import asyncio
 import subprocess
 import sys
 import threading
-from contextlib import contextmanager
+from contextlib import asynccontextmanager, contextmanager, suppress
 from dataclasses import dataclass
 from datetime import date, timedelta
 
@@ -182,6 +182,32 @@ def test_hooks_surround_async_tasks_on_their_loop():
         assert asyncio.run(ask()) == 8
     assert seen == ["before", "double", "after"]
     assert len(loops) == 3 and len(set(loops)) == 1
+
+
+@pytest.mark.parametrize("error", [ValueError("boom"), Snooze(3600)])
+def test_a_hook_that_swallows_an_error_does_not_complete_the_job(node, worker, error):
+    worker.around_job(lambda job: suppress(BaseException))
+
+    @worker.task(retry_delay=3600)
+    def swallowed() -> None:
+        raise error
+
+    node.run(worker)
+    job = swallowed.submit()
+    assert until(lambda: {str(node.client.get(job.id).state)} - {"available", "running"}) == {"retryable"}
+
+
+@pytest.mark.parametrize("register", ["on_startup", "on_shutdown", "after_job"])
+def test_a_hook_that_would_never_run_is_refused(worker, register):
+    def plain():
+        yield
+
+    async def lifespan():
+        yield
+
+    for hook in (plain, lifespan, contextmanager(plain), asynccontextmanager(lifespan), None):
+        with pytest.raises(TypeError, match=f"expected a function without yield for {register}"):
+            getattr(worker, register)(hook)
 
 
 def test_plain_hooks_run_outside_the_loop():

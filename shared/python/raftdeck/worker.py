@@ -141,15 +141,15 @@ class Worker:
 
         It runs in the thread of a plain handler, and in the task of an async one. An error in it is only logged.
         """
-        if not callable(cleanup):
-            raise TypeError(f"expected a function for after_job, got {type(cleanup).__name__}")
+        _check_hook("after_job", cleanup)
         self._cleanups.append(cleanup)
         return cleanup
 
     def around_job(self, hook: A) -> A:
         """Registers a function that takes a job and returns a context manager, inside which the handler runs.
 
-        The context manager sees the handler's exception. An async handler sees the context variables that it sets.
+        The context manager sees the handler's exception, but cannot suppress it. Its own exception fails the attempt,
+        as a failed commit must. An async handler sees the context variables that it sets.
         """
         if inspect.isgeneratorfunction(hook) or inspect.iscoroutinefunction(hook) or _is_async_generator(hook):
             raise TypeError(f"expected a plain function with @contextmanager for around_job, got {hook!r}")
@@ -161,11 +161,13 @@ class Worker:
 
         An async function runs on the loop of the async handlers. If the function raises, so does `run`.
         """
+        _check_hook("on_startup", hook)
         self._startups.append(hook)
         return hook
 
     def on_shutdown(self, hook: C) -> C:
         """Registers a function, plain or async, to call in the same way after the last job. An error is only logged."""
+        _check_hook("on_shutdown", hook)
         self._shutdowns.append(hook)
         return hook
 
@@ -320,7 +322,7 @@ class Worker:
                 if lease.stop_reason:  # The engine may have released the job just before its start.
                     raise Interrupted(lease.stop_reason)
                 for around in self._arounds:
-                    held.enter_context(around(job))
+                    held.enter_context(_never_suppressing(around(job)))
                 return self._call(self._handlers[lease.job.handler], job)
 
         lease.on_stop = lambda: job._interrupt(lease.stop_reason)
@@ -433,6 +435,26 @@ def _logged_cleanup(job: Job) -> Iterator[None]:
         yield
     except Exception:
         logger.exception("a clean-up after job %d failed", job.id)
+
+
+@contextmanager
+def _never_suppressing(manager: AbstractContextManager[object]) -> Iterator[None]:
+    """A hook that only logs an error would otherwise complete a job whose work is not done."""
+    raised = None
+    with manager:
+        try:
+            yield
+        except BaseException as error:
+            raised = error
+            raise
+    if raised is not None:
+        raise raised
+
+
+def _check_hook(method: str, hook: Callable[[], object]) -> None:
+    """Calling a function with `yield` runs none of its code."""
+    if not callable(hook) or inspect.isgeneratorfunction(inspect.unwrap(hook)) or _is_async_generator(hook):
+        raise TypeError(f"expected a function without yield for {method}, got {hook!r:.80}")
 
 
 def _is_async_generator(function: Callable[..., object]) -> bool:
