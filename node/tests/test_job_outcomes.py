@@ -4,7 +4,9 @@ A handler acts on its payload. `large` and `unstorable` name its result. Any oth
 a line to the file `starts` there, and returns `done` once the file `go` exists.
 """
 
+import os
 import re
+import ssl
 import subprocess
 import sys
 import threading
@@ -50,10 +52,13 @@ worker.run()
 """
 
 
+BODIES = {"large": b"x" * 100_000, "unstorable": bytes(range(256)) * 12_000, "broken": b"par", "unsized": b"whole"}
+
+
 class Webhook(BaseHTTPRequestHandler):
     def do_POST(self):
         payload = self.rfile.read(int(self.headers["Content-Length"])).decode()
-        body = {"large": b"x" * 100_000, "unstorable": bytes(range(256)) * 12_000, "broken": b"par"}.get(payload)
+        body = BODIES.get(payload)
         if payload.isdigit():
             return self.send_error(int(payload))
         if body is None:
@@ -63,7 +68,8 @@ class Webhook(BaseHTTPRequestHandler):
                 time.sleep(0.02)
             body = b"done"
         self.send_response(200)
-        self.send_header("Content-Length", str(len(body) + (payload == "broken")))
+        if payload != "unsized":
+            self.send_header("Content-Length", str(len(body) + (payload == "broken")))
         self.end_headers()
         self.wfile.write(body)
 
@@ -78,6 +84,7 @@ class Handler:
         self.name = f"{kind}-{folder.name}".replace("_", "-")[:60]
         self.log = folder / "worker.log"
         self.cleanup = cleanup
+        self.certificate = folder / "webhook.pem"
         arguments = [self.name, grace_ms, *cluster.addresses().split(",")]
         if kind == "python":
             self.command = [sys.executable, "-c", PYTHON, *arguments]
@@ -85,7 +92,7 @@ class Handler:
             self.command = [BIN / "examples/scripted_worker", *arguments]
         else:
             (folder / "work.sh").write_text(PROGRAM)
-            setting = f'command = ["sh", "{folder}/work.sh"]' if kind == "program" else f'url = "{self.serve()}"'
+            setting = f'command = ["sh", "{folder}/work.sh"]' if kind == "program" else f'url = "{self.serve(kind)}"'
             file = folder / "cluster.toml"
             text = (cluster.folder / "cluster.toml").read_text()
             text = re.sub(r"(?m)^lease_ms = .*", "lease_ms = 600000", text)
@@ -95,18 +102,30 @@ class Handler:
             self.command += ["--label", "gpu=1"]
         self.start()
 
-    def serve(self):
+    def serve(self, kind):
         server = self.cleanup.enter_context(ThreadingHTTPServer(("127.0.0.1", 0), Webhook))
+        if kind == "https":
+            server.socket = self.tls().wrap_socket(server.socket, server_side=True)
         server.is_closing = False
         server.handle_error = lambda *_: None  # A stopping worker closes its connection.
         threading.Thread(target=server.serve_forever, daemon=True).start()
         self.cleanup.callback(server.shutdown)
         self.cleanup.callback(setattr, server, "is_closing", True)
-        return f"http://127.0.0.1:{server.server_port}/"
+        return f"{'https' if kind == 'https' else 'http'}://127.0.0.1:{server.server_port}/"
+
+    def tls(self):
+        key = self.certificate.with_suffix(".key")
+        command = ["openssl", "req", "-x509", "-newkey", "ed25519", "-nodes", "-subj", "/CN=webhook"]
+        command += ["-addext", "subjectAltName=IP:127.0.0.1", "-addext", "basicConstraints=CA:FALSE"]
+        subprocess.run([*command, "-keyout", key, "-out", self.certificate], check=True, capture_output=True)
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        context.load_cert_chain(self.certificate, key)
+        return context
 
     def start(self):
+        environment = os.environ | {"SSL_CERT_FILE": str(self.certificate)}
         with self.log.open("a") as log:
-            self.process = subprocess.Popen(self.command, stderr=log)
+            self.process = subprocess.Popen(self.command, stderr=log, env=environment)
         self.cleanup.callback(self.stop)
 
     def stop(self):
@@ -221,3 +240,11 @@ def test_only_a_rejection_by_a_webhook_discards_its_job(client, handler):
     discarded = {payload for payload, job in jobs.items() if client.get(job).state == wire.JOB_STATE_DISCARDED}
     assert discarded == {"400", "410"}
     assert client.get(jobs["broken"]).error.startswith("the reply broke off")
+
+
+@pytest.mark.parametrize("kind", ["webhook", "https"])
+def test_a_reply_without_a_length_ends_with_its_connection(client, handler):
+    unsized, broken = (submit(client, handler, payload, max_attempts=1) for payload in ("unsized", "broken"))
+    job = client.wait(unsized, TIMEOUT)
+    assert (job.error, job.result) == ("", b"whole")
+    assert client.wait(broken, TIMEOUT).error.startswith("the reply broke off")

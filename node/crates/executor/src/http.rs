@@ -11,6 +11,8 @@
 //! With a secret, requests are signed per <https://www.standardwebhooks.com>, so that its libraries can verify them.
 
 use std::{
+    error::Error as _,
+    io,
     path::Path,
     pin::pin,
     time::{Duration, SystemTime},
@@ -58,7 +60,11 @@ pub(super) async fn run((handler, url): (&Handler, &str), client: &OnceCell<Http
     let mut body = Tail::default();
     let read = async {
         while let Some(frame) = response.frame().await {
-            body.push(&frame?.into_data().unwrap_or_default());
+            match frame {
+                Ok(frame) => body.push(&frame.into_data().unwrap_or_default()),
+                Err(error) if ends_by_closing(response.headers(), &error) => break,
+                Err(error) => return Err(error),
+            }
         }
         Ok::<_, hyper::Error>(())
     };
@@ -78,6 +84,14 @@ pub(super) async fn run((handler, url): (&Handler, &str), client: &OnceCell<Http
         (_, Some(wait)) => Err(JobError::RetryAfter(error, wait)),
         (_, None) => Err(JobError::Retry(error)),
     }
+}
+
+/// Whether a body without a length has ended with its connection. Many servers, such as Python's, close TLS without
+/// announcing it, which rustls reports as an error.
+fn ends_by_closing(headers: &header::HeaderMap, error: &hyper::Error) -> bool {
+    let has_length = headers.contains_key(header::CONTENT_LENGTH) || headers.contains_key(header::TRANSFER_ENCODING);
+    let cause = error.source().and_then(|cause| cause.downcast_ref::<io::Error>());
+    !has_length && cause.is_some_and(|cause| cause.kind() == io::ErrorKind::UnexpectedEof)
 }
 
 /// Builds the request for a job, and signs it if there is a `key`.
