@@ -66,6 +66,31 @@ async fn a_later_export_skips_a_job_that_has_changed_since() {
 }
 
 #[tokio::test]
+async fn a_copy_leaves_the_holder_of_its_unique_key_alone() {
+    let from = Cluster::start(1, "");
+    let to = Cluster::start(1, "");
+    for policy in ["replace", "debounce", "reject"] {
+        from.run(&format!("submit echo old --delay 1h --unique {policy} --if-exists {policy}"));
+        to.run(&format!("submit echo new --delay 1h --unique {policy}"));
+    }
+    let live = export(&to, "");
+    assert_eq!(import(&to, &write_lines(&to, "old.jsonl", export(&from, ""))), (0, 3));
+    assert_eq!(export(&to, ""), live);
+}
+
+#[tokio::test]
+async fn a_job_that_waits_for_its_retry_stays_ahead_of_those_with_its_key() {
+    let from = Cluster::start(1, "");
+    from.run("submit fail first --key k --retry-delay 1h");
+    from.run("submit echo second --key k");
+    from.until("job 1", "job 1 retryable").await;
+    let to = Cluster::start(1, "");
+    assert_eq!(import(&to, &write_lines(&to, "moved.jsonl", export(&from, ""))), (2, 0));
+    to.until("job 1", "job 1 retryable").await;
+    assert_eq!(export(&to, "")[1]["state"], "available");
+}
+
+#[tokio::test]
 async fn a_bad_line_is_named_before_any_job_is_submitted() {
     let cluster = Cluster::with_options("--nodes 1 --groups 4");
     let good = json!({"handler": "echo"});

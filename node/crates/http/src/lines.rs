@@ -15,9 +15,10 @@ use crate::{error::Error, jobs::Job, new_job::NewJob, route::from_json};
 pub const IMPORTED_LINE_BYTES_MAX: u64 = 8 << 20;
 
 /// The exported fields that say what has become of a job. Its copy starts afresh.
-const OUTCOME: [&str; 16] = [
+const OUTCOME: [&str; 17] = [
     "id",
     "state",
+    "cancel_requested",
     "attempt",
     "error",
     "submitted_at_ms",
@@ -49,20 +50,22 @@ pub fn write(job: wire::Job, now_ms: u64, to: &mut Vec<u8>) {
     to.push(b'\n');
 }
 
-/// Returns the options that [`Job`] lacks, unless they have their defaults.
+/// Returns the fields that [`Job`] lacks, unless they have their defaults.
 fn options_of(job: &wire::Job, now_ms: u64) -> BTreeMap<&'static str, Value> {
     let Some(options) = &job.options else { return BTreeMap::new() };
     // If the job has released its key, its copy would take that key from the copy of a later job.
     let held = options.unique.as_ref().filter(|unique| holds(job, unique, now_ms));
-    let unique = held.map(|wire::Unique { key, until, period_ms, if_exists }| match period_ms {
-        0 => json!({"key": key, "until": until, "if_exists": if_exists}),
-        _ => json!({"key": key, "period_ms": period_ms, "if_exists": if_exists}),
+    // `if_exists` was meant for the moment of the submit. With it, the copy would replace a newer job.
+    let unique = held.map(|wire::Unique { key, until, period_ms, if_exists: _ }| match period_ms {
+        0 => json!({"key": key, "until": until}),
+        _ => json!({"key": key, "period_ms": period_ms}),
     });
     let after = options.after.iter().map(|wire::After { job, batch, if_failed }| match job {
         0 => json!({"batch": batch, "if_failed": if_failed}),
         _ => json!({"job": job, "if_failed": if_failed}),
     });
     let all = [
+        ("cancel_requested", json!(job.cancel_requested && job.finished_at_ms.is_none())),
         ("timeout_ms", json!(job.timeout_ms)),
         ("retry_delay_ms", json!(job.retry_delay_ms)),
         ("expires_ms", json!(options.expires_ms)),
@@ -110,7 +113,9 @@ pub fn read(line: &str) -> Result<Line, String> {
     let mut fields: BTreeMap<String, Box<RawValue>> = from_json(line.as_bytes()).map_err(explain)?;
     let text = |name: &str| fields.get(name).map(|value| value.get());
     let origin = text("id").zip(text("submitted_at_ms")).map(|(id, submitted_at_ms)| format!("{id} {submitted_at_ms}"));
-    let was_closed = matches!(text("state"), Some(r#""completed""# | r#""cancelled""#));
+    let was_closed =
+        matches!(text("state"), Some(r#""completed""# | r#""cancelled""#)) || text("cancel_requested") == Some("true");
+    let was_retryable = text("state") == Some(r#""retryable""#);
     // On any other line, a field such as `unique_key` is meant as an option, and must not be dropped.
     let is_exported = fields.contains_key("submitted_at_ms");
     let job = if is_exported {
@@ -119,7 +124,11 @@ pub fn read(line: &str) -> Result<Line, String> {
     } else {
         from_json(line.as_bytes())
     };
-    let job = job.and_then(|job: NewJob| job.into_wire(None)).map_err(explain)?;
+    let mut job = job.and_then(|job: NewJob| job.into_wire(None)).map_err(explain)?;
+    // The job held back the later ones with its ordering key. A delayed copy would let them pass.
+    if was_retryable && !job.key.is_empty() {
+        job.run_at_ms = None;
+    }
     if origin.is_some() {
         job.after.iter().try_for_each(check_carries_over)?;
     }
@@ -181,7 +190,7 @@ mod tests {
 
     fn job_with_every_option() -> wire::NewJob {
         let line = r#"{"handler": "h", "queue": "q", "priority": 0, "run_at": 1800000000000, "max_attempts": 3,
-            "timeout_ms": 9, "retry_delay_ms": 0, "expires_ms": 8, "unique": {"key": "u", "period_ms": 5, "if_exists": "reject"},
+            "timeout_ms": 9, "retry_delay_ms": 0, "expires_ms": 8, "unique": {"key": "u", "period_ms": 5},
             "after": [{"batch": "a", "if_failed": "run"}], "events": ["e"], "key": "k", "weight": 2, "needs": ["gpu"],
             "batch": "b", "suspended": true, "allow_unknown_handler": true}"#;
         read(line).unwrap().job
@@ -242,6 +251,15 @@ mod tests {
         for (state, is_closed) in [("completed", true), ("cancelled", true), ("discarded", false), ("running", false)] {
             let line = json!({"id": 1, "submitted_at_ms": 1, "state": state, "handler": "h"});
             assert_eq!(read(&line.to_string()).unwrap().was_closed, is_closed, "{state}");
+        }
+    }
+
+    #[test]
+    fn a_running_job_is_closed_once_it_was_asked_to_stop() {
+        let running = wire::Job { state: wire::JobState::Running.into(), ..listed(&job_with_every_option()) };
+        for cancel_requested in [false, true] {
+            let line = line_of(wire::Job { cancel_requested, ..running.clone() }, 0);
+            assert_eq!(read(&line).unwrap().was_closed, cancel_requested);
         }
     }
 

@@ -142,21 +142,16 @@ async fn submit_part(client: &Client, Bulk { lines, jobs }: Bulk) -> Result<Vec<
     // Only single jobs tell us which line is refused.
     let mut submitted = Vec::new();
     for (line, job) in lines.into_iter().zip(jobs) {
-        let is_copy = line.is_copy && !can_be_refused_as_not_unique(&job);
         match client.submit_bulk(vec![job], CALL_TIMEOUT).await {
             Ok(job) => submitted.extend(job),
             // An earlier export had this job, whose time or options have changed since, as by a failed attempt.
-            Err(ClientError::Refused { code: Code::AlreadyExists, .. }) if is_copy => {
+            Err(ClientError::Refused { code: Code::AlreadyExists, .. }) if line.is_copy => {
                 submitted.push(Submitted { duplicate: true, ..Submitted::default() });
             }
             Err(error) => return Err((line.number, error)),
         }
     }
     Ok(submitted)
-}
-
-fn can_be_refused_as_not_unique(job: &NewJob) -> bool {
-    job.unique.as_ref().is_some_and(|unique| !matches!(unique.if_exists.as_str(), "" | "return"))
 }
 
 /// A file that can be read twice.
