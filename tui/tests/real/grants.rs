@@ -64,6 +64,19 @@ async fn an_application_has_all_of_its_roles_and_only_its_keys() {
 }
 
 #[tokio::test]
+async fn an_idle_watch_ends_when_its_user_is_disabled() {
+    let cluster = Cluster::with_tls(1);
+    let token = add_user(&cluster, "alice", "operator", &[]);
+    let credentials = Credentials::with_token(&cluster.path("certs").join(AUTHORITIES), &token).unwrap();
+    let keys = Keys::new(&credentials, [cluster.file.nodes[0].api.to_string()]).unwrap();
+    let mut watch = keys.watch(KeyRange::prefix("quiet/").watch(0)).await.unwrap();
+    assert!(watch.message().await.unwrap().unwrap().created);
+    cluster.run("user disable alice");
+    let end = tokio::time::timeout(TIMEOUT, watch.message()).await.expect("the watch ends");
+    assert_eq!(end.unwrap_err().code(), Code::Unavailable);
+}
+
+#[tokio::test]
 async fn a_limited_operator_purges_counts_and_reads_only_what_is_its_own() {
     let cluster = Cluster::with_tls(1);
     let token = add_user(&cluster, "alice", "operator", &["mail"]);

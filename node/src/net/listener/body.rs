@@ -8,6 +8,7 @@ use std::{
     task::{Context, Poll, ready},
 };
 
+use futures_util::future::BoxFuture;
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use raftdeck_shared::calls::{ERROR_TEXT_BYTES_MAX, cut_error};
 use tonic::{
@@ -36,11 +37,37 @@ impl HttpBody for RequestBody {
     }
 }
 
-#[derive(Debug)]
 pub(super) struct ReplyBody {
-    pub(super) body: Body,
+    body: Body,
     /// Keeps the call counted as open until the response is dropped. `None` skips the response's permission check.
-    pub(super) call: Option<(CountedCall, AdmittedCall)>,
+    call: Option<(CountedCall, AdmittedCall)>,
+    /// Ends a response that has nothing to send. Most responses never wait, so this is made on first use.
+    changed: Option<BoxFuture<'static, Status>>,
+}
+
+impl ReplyBody {
+    pub(super) fn new(body: Body, call: Option<(CountedCall, AdmittedCall)>) -> ReplyBody {
+        ReplyBody { body, call, changed: None }
+    }
+
+    fn poll_changed(&mut self, cx: &mut Context<'_>) -> Poll<Status> {
+        let Some((_, admitted)) = &self.call else { return Poll::Pending };
+        if admitted.caller.principal.certified_name().is_none() {
+            return Poll::Pending;
+        }
+        let changed = self.changed.get_or_insert_with(|| {
+            let caller = admitted.caller.clone();
+            Box::pin(async move { caller.changed().await })
+        });
+        changed.as_mut().poll(cx)
+    }
+
+    fn end_with(&mut self, status: &Status) -> Result<Frame<Bytes>, Status> {
+        let mut trailers = HeaderMap::new();
+        status.add_header(&mut trailers)?;
+        self.body = Body::empty();
+        Ok(Frame::trailers(trailers))
+    }
 }
 
 impl HttpBody for ReplyBody {
@@ -48,7 +75,10 @@ impl HttpBody for ReplyBody {
     type Error = Status;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        let mut frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
+        let Poll::Ready(mut frame) = Pin::new(&mut self.body).poll_frame(cx) else {
+            let status = ready!(self.poll_changed(cx));
+            return Poll::Ready(Some(self.end_with(&status)));
+        };
         if let Some(Ok(frame)) = &mut frame
             && let Some(trailers) = frame.trailers_mut()
         {
@@ -59,10 +89,7 @@ impl HttpBody for ReplyBody {
             && let Some((_, admitted)) = &self.call
             && let Err(status) = admitted.caller.check_unchanged()
         {
-            let mut trailers = HeaderMap::new();
-            status.add_header(&mut trailers)?;
-            self.body = Body::empty();
-            return Poll::Ready(Some(Ok(Frame::trailers(trailers))));
+            return Poll::Ready(Some(self.end_with(&status)));
         }
         Poll::Ready(frame)
     }

@@ -95,7 +95,7 @@ impl Service<Request<Body>> for ConnectionService {
 fn without_grpc(reply: Response<ReplyBody>) -> Response<ReplyBody> {
     let Some(status) = Status::from_header_map(reply.headers()) else { return reply };
     let status = if status.code() == Code::Unimplemented { Status::not_found("there is no such path") } else { status };
-    raftdeck_http::refusal(status).map(|body| ReplyBody { body: Body::new(body), call: None })
+    raftdeck_http::refusal(status).map(|body| ReplyBody::new(Body::new(body), None))
 }
 
 impl ConnectionService {
@@ -153,13 +153,13 @@ impl ConnectionService {
             truncate_status(reply.headers_mut());
             #[cfg(feature = "otel")]
             raftdeck_platform::telemetry::traces::end(span, &reply);
-            Ok(reply.map(|body| ReplyBody { body, call: checks_reply.then_some((call, admitted)) }))
+            Ok(reply.map(|body| ReplyBody::new(body, checks_reply.then_some((call, admitted)))))
         })
     }
 }
 
 fn refuse(status: Status) -> <ConnectionService as Service<Request<Body>>>::Future {
-    let mut response = status.into_http::<Body>().map(|body| ReplyBody { body, call: None });
+    let mut response = status.into_http::<Body>().map(|body| ReplyBody::new(body, None));
     truncate_status(response.headers_mut());
     Box::pin(async { Ok(response) })
 }
