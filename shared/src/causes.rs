@@ -46,7 +46,7 @@ impl ProblemCause {
                 "run or cancel jobs, delete keys, use `raftdeck share free`, or give the nodes more memory"
             }
             ProblemCause::SetAside => {
-                "inspect the files with `raftdeck recover NODE --set-aside`, since they may have jobs that the others lack; if nothing is missing, `rm *.damaged*` in that directory frees their space"
+                "inspect the files with `raftdeck recover NODE --set-aside` on its machine, since they may have jobs that the others lack; if nothing is missing, `rm *.damaged*` in its data directory frees their space"
             }
         }
     }

@@ -43,6 +43,8 @@ fn check_replica(state: &ReplicaState) -> Result<(), &'static str> {
         Err("the replica is from before a recovery")
     } else if !state.in_touch {
         Err("there is no contact with the leader, or with a majority")
+    } else if state.health.is_held_up {
+        Err("the replica stores no entries until it has disk space, or has loaded a snapshot")
     } else if state.is_resyncing {
         Err("the replica is resyncing, and does not count toward the quorum yet")
     } else if state.is_disk_stalled {

@@ -36,5 +36,7 @@ fn what_is_no_backup_or_no_data_directory_is_refused() {
     );
     let no_file = "--data needs --cluster with the file that the node will run with";
     assert_eq!(call(&["recover", "n1", "--data", &new]), error(2, no_file));
+    let no_data = "`recover` needs the files of the node: name its data directory with --data";
+    assert_eq!(call(&["recover", "n1", "--set-aside", "--cluster", &file]), error(2, no_data));
     assert!(!dir.path().join("new").exists());
 }

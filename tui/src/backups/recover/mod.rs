@@ -204,7 +204,11 @@ async fn find_recovery(context: &Context, args: &Recover) -> Result<Recovery, Fa
     }
     let cluster_dir = match &args.data {
         Some(_) => None,
-        None => Some(ClusterDirectory::open(&cluster_args.local_dir("recover")?)?),
+        None => {
+            let needs_data = "`recover` needs the files of the node: name its data directory with --data";
+            let local = cluster_args.local_dir("recover").map_err(|_| Failure::Usage(needs_data.into()))?;
+            Some(ClusterDirectory::open(&local)?)
+        }
     };
     let (file, node) = match &cluster_dir {
         Some(cluster_dir) => (cluster_dir.file.clone(), cluster_dir.node(name)?.clone()),
