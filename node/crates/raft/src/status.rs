@@ -114,6 +114,12 @@ impl Raft {
         }
     }
 
+    /// See [`Config::is_slow_motion`](crate::Config::is_slow_motion).
+    #[must_use]
+    pub fn is_slow_motion(&self) -> bool {
+        self.node.config.is_slow_motion
+    }
+
     /// Returns the ticks left on the election timer, and its full timeout. `None` on a leader.
     #[must_use]
     pub fn election_clock(&self) -> Option<(u64, u32)> {

@@ -117,7 +117,7 @@ pub fn lessons() -> Result<Vec<Entry>, Failure> {
 pub fn sections() -> Result<Vec<Section>, Failure> {
     let all = lessons()?;
     let course = COURSE.iter().filter_map(|name| all.iter().find(|entry| entry.name == *name));
-    let mut sections = vec![Section { title: "The course: Raft in eight lessons", lessons: course.cloned().collect() }];
+    let mut sections = vec![Section { title: "The course: Raft in nine lessons", lessons: course.cloned().collect() }];
     for (title, numbers) in TOPICS {
         let lessons = all.iter().filter(|entry| numbers.contains(&entry.number));
         sections.push(Section { title, lessons: lessons.cloned().collect() });

@@ -10,7 +10,7 @@ use raftdeck_cluster::{
 use raftdeck_scenario::statement::Scenario;
 use raftdeck_shared::{
     ids::Index,
-    wire::{MessageKind, Role, SentMessage, VoteRefusal, observation::What},
+    wire::{MessageKind, NodeStatus, Role, SentMessage, VoteRefusal, observation::What},
 };
 use ratatui::{
     buffer::{Buffer, Cell},
@@ -19,7 +19,7 @@ use ratatui::{
 };
 
 use super::{
-    fixture::{TestConsole, split},
+    fixture::{TestConsole, log, split, status},
     screens::{buffer, snapshot, text},
     simulated::Console,
     simulation,
@@ -351,4 +351,46 @@ async fn check_pointers_of_lessons(count: usize) {
         }
     }
     assert!(missing.is_empty(), "{}", missing.join("\n"));
+}
+
+const LEADER_IS_CUT_OFF: &str = "cluster 3 slow-motion\nlead n1\nuntil equal\nrun 2s\ncut n1\n";
+
+#[test]
+fn a_cut_off_leader_appends_for_as_long_as_it_leads() {
+    let scenario = format!("{LEADER_IS_CUT_OFF}until leader not n1\nrun 4s\nsubmit n1\nrun 1s\n");
+    let console = in_picture_layout(&scenario, 1);
+    let status = console.model.shown().nodes[0].last_status().unwrap();
+    assert_eq!((status.role(), status.commit, status.last), (Role::Leader, 1, 2));
+}
+
+#[test]
+fn the_verdict_is_not_green_while_logs_conflict() {
+    let scenario = format!("{LEADER_IS_CUT_OFF}submit n1\nuntil leader not n1\nrun 2s\nheal\nuntil equal\n");
+    let mut console = in_picture_layout(&scenario, 1);
+    console.type_keys("v");
+    let mut conflicts = 0;
+    for ms in (8_000..16_000).step_by(100) {
+        playback::seek(&mut console.model, ms);
+        let screen = text(&console.model, 120, 40);
+        if screen.contains("in conflict") {
+            conflicts += 1;
+            assert!(!screen.contains("No problems"), "at {ms}: {screen}");
+        }
+    }
+    assert!(conflicts > 0);
+}
+
+#[test]
+fn a_shared_row_has_a_commit_index_only_if_its_nodes_agree() {
+    for (lag, is_shown) in [(0, true), (1, false)] {
+        let mut console = TestConsole::healthy();
+        for id in 1..=5 {
+            let commit = 1843 - lag * (id - 1);
+            let log_tail = log(1843, 7);
+            console.snapshot(NodeStatus { commit, last: 1843, log_tail, message_delay_ms: 400, ..status(id) });
+        }
+        let screen = console.draw(80, 20);
+        let row = screen.lines().find(|row| row.contains("all 5") || row.contains("n3 n4 n5"));
+        assert_eq!(row.map(|row| row.contains("184")), Some(is_shown), "{screen}");
+    }
 }

@@ -126,7 +126,9 @@ impl Replica {
             return Err(Refused::NotLeader { leader: self.raft.leader() });
         }
         // We may have been replaced as leader. If we answered "no jobs", a worker would never look for the new leader.
-        if !self.raft.has_recent_contact() {
+        // In slow motion we lead on for an audience, which must see the write that will be overwritten.
+        let is_for_audience = self.raft.is_slow_motion() && call.op.as_claim().is_none();
+        if !self.raft.has_recent_contact() && !is_for_audience {
             return Err(Refused::NoMajority);
         }
         self.check_leases(call)?;

@@ -4,7 +4,7 @@
 
 use raftdeck_cluster::{
     diagnosis::{Finding, Kind},
-    world::{log::replication::difference, overview::Overview},
+    world::{World, log::replication::difference, node::Node, overview::Overview},
 };
 use raftdeck_text::{tone::Tone, values};
 
@@ -72,6 +72,9 @@ pub(crate) fn verdict(model: &Model, overview: &Overview, findings: &[Finding]) 
         // An election only becomes a problem if it takes too long, but we should not claim that all is well.
         None if !health.can_commit() => (Tone::Warn, "No leader".into()),
         None if health.has_faults() => (Tone::Warn, "Fault".into()),
+        None if world.nodes.iter().any(|node| node.live() && has_conflict(world, overview, node)) => {
+            (Tone::Warn, "Logs differ".into())
+        }
         None => (Tone::Good, "No problems".into()),
     }
 }
@@ -87,14 +90,17 @@ fn picture_verdict(model: &Model, overview: &Overview) -> Option<(Tone, String)>
         [] => {
             let repair = world.repair()?;
             let follower = world.by_id(repair.follower())?;
-            let has_conflict = difference(world, overview, follower).is_some_and(|own| own.conflicting > 0);
             let name = world.short_name(&follower.name, NAME_CELLS_MAX);
-            let only_lags = repair.is_catching_up() && !has_conflict;
+            let only_lags = repair.is_catching_up() && !has_conflict(world, overview, follower);
             Some((Tone::Warn, if only_lags { format!("{name} catches up") } else { "Logs differ".into() }))
         }
         [node] => Some((Tone::Bad, format!("{} is down", world.short_name(&node.name, NAME_CELLS_MAX)))),
         all => Some((Tone::Bad, format!("{} nodes down", all.len()))),
     }
+}
+
+fn has_conflict(world: &World, overview: &Overview, node: &Node) -> bool {
+    difference(world, overview, node).is_some_and(|own| own.conflicting > 0)
 }
 
 /// Returns a problem's tone. Red means that something is wrong right now, such as a node being down or cut off.

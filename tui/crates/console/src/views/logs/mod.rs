@@ -252,7 +252,7 @@ impl<'a> Logs<'a> {
         if let Some(folded) = &self.folded {
             let Some(counts) = folded.runs.logs.get(&row.slot) else { return };
             folded.draw_log(counts, self.at_entries(&mut canvas));
-            return self.draw_numbers(row, counts.commit(), counts.progress, canvas);
+            return self.draw_numbers(row, Some(counts.commit()), counts.progress, canvas);
         }
         // Entries before the node's first index have been compacted into a snapshot, and are drawn as one block.
         let compacted = self.fields.partition_point(|field| field.column.index().0 < status.first);
@@ -279,14 +279,23 @@ impl<'a> Logs<'a> {
         // Nodes that share a row may differ in their match and next indexes. Show those only if all agree.
         let progress =
             progress_of(&row.node).filter(|own| row.nodes_in_row.iter().all(|node| progress_of(node) == Some(*own)));
-        self.draw_numbers(row, status.commit, progress, canvas);
+        // The same goes for the commit index, except in the overview, where it would flicker under load.
+        let has_same_commit = |node: &&Node| node.last_status().is_some_and(|other| other.commit == status.commit);
+        let shows_commit = !self.model.is_picture_layout() || row.nodes_in_row.iter().all(has_same_commit);
+        self.draw_numbers(row, shows_commit.then_some(status.commit), progress, canvas);
     }
 
     /// Draws the commit index, and the match index and the next index in `progress`.
-    fn draw_numbers(&self, row: &LogLine<'_>, commit: u64, progress: Option<(u64, u64)>, mut canvas: Canvas<'_>) {
+    fn draw_numbers(
+        &self,
+        row: &LogLine<'_>,
+        commit: Option<u64>,
+        progress: Option<(u64, u64)>,
+        mut canvas: Canvas<'_>,
+    ) {
         let model = self.model;
         let skin = &model.skin;
-        let numbers = [Some(commit), progress.map(|(matched, _)| matched), progress.map(|(_, next)| next)];
+        let numbers = [commit, progress.map(|(matched, _)| matched), progress.map(|(_, next)| next)];
         let cell = |(number, title): (Option<u64>, &String)| {
             let text = number.map(|number| number.to_string()).unwrap_or_default();
             skin.span(if row.node.live() { Tone::Plain } else { Tone::Dim }, fit(&text, title.len(), true))
