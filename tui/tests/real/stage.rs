@@ -7,7 +7,7 @@ use std::fs;
 
 use raftdeck_shared::{
     etcd::etcdserverpb::{PutRequest, kv_client::KvClient},
-    wire::{ObserveRequest, StatusRequest, observe_event::Event},
+    wire::{NodeStatus, ObserveRequest, Role, StatusRequest, observe_event::Event},
 };
 use raftdeck_test_support::{
     admission,
@@ -334,6 +334,23 @@ async fn a_follower_forwards_a_write_once_however_long_the_clock_stands() {
     }
     keys.put(put("2")).await.unwrap();
     assert_eq!(reported_x(&cluster, leader).await.1, ["1", "2"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_overwritten_write_is_not_repeated_for_an_audience() {
+    let cluster = Cluster::slow_motion(3, &[("RAFTDECK_EXECUTOR_CONCURRENCY", "0")]);
+    let old = cluster.wait_for_leader().await;
+    let api = cluster.file.nodes[old.node as usize - 1].api.to_string();
+    let mut keys = KvClient::new(cluster.credentials().channel(&api).unwrap());
+    let put = |value: &'static str| PutRequest { key: "x".into(), value: value.into(), ..PutRequest::default() };
+    keys.put(put("1")).await.unwrap();
+    cluster.run(&format!("cut n{} --for 10m", old.node));
+    let lost = tokio::spawn(async move { keys.put(put("2")).await });
+    let has_successor = |all: &[NodeStatus]| all.iter().any(|node| node.role() == Role::Leader && node.term > old.term);
+    cluster.statuses_until("a successor", has_successor).await;
+    cluster.run("heal");
+    lost.await.unwrap().unwrap_err();
+    assert_eq!(cluster.run("keys get x").trim(), "1");
 }
 
 #[test]

@@ -483,6 +483,10 @@ impl Store {
             Some(Ok(reply)) => Ok(reply.ok()), // There is no session that could refuse the call.
             Some(Err(RequestError::Refused(Refused::Unknown) | RequestError::Stopping)) | None => Err(unknown()),
             Some(Err(RequestError::Refused(Refused::Overloaded { .. }) | RequestError::QueueFull)) => Err(too_many()),
+            // An audience has just seen this entry being overwritten, so it must not return through the new leader.
+            Some(Err(RequestError::Refused(lost @ Refused::Superseded))) if cluster_time::is_controlled() => {
+                Err(Status::aborted(lost.to_string()))
+            }
             Some(Err(RequestError::Refused(_))) => Ok(None),
         }
     }
