@@ -7,7 +7,7 @@ use std::fs;
 
 use raftdeck_shared::{
     etcd::etcdserverpb::{PutRequest, kv_client::KvClient},
-    wire::{NodeStatus, ObserveRequest, Role, StatusRequest, observe_event::Event},
+    wire::{ObserveRequest, StatusRequest, observe_event::Event},
 };
 use raftdeck_test_support::{
     admission,
@@ -281,6 +281,24 @@ fn x_differs_on_the_sides_of_a_cut_until_it_heals() {
 }
 
 #[test]
+fn a_late_write_at_the_old_leader_does_not_return_after_the_heal() {
+    let Some((stage, cluster)) = Stage::open("late-write", 3) else { return };
+    let (old, _) = stage.leader_and_follower();
+    stage.on(&old, "x");
+    stage.confirm();
+    stage.shows(&format!("{old} stale leader"));
+    let (new, _) = stage.leader_and_follower();
+    stage.on(&old, "w");
+    stage.step_to("waiting for a majority");
+    stage.on(&new, "w");
+    stage.step_to("✓ done");
+    stage.terminal.keys(&["H"]);
+    stage.step_until("the end of both writes", |screen| !screen.contains("waiting for a majority"));
+    stage.terminal.keys(&["p"]);
+    assert_eq!(cluster.run("keys get x").trim(), "2");
+}
+
+#[test]
 fn a_failover_in_slow_motion_adds_one_entry_and_the_nodes_still_run_jobs() {
     admission::alone();
     let cluster = Cluster::slow_motion(3, &[]);
@@ -334,23 +352,6 @@ async fn a_follower_forwards_a_write_once_however_long_the_clock_stands() {
     }
     keys.put(put("2")).await.unwrap();
     assert_eq!(reported_x(&cluster, leader).await.1, ["1", "2"]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn an_overwritten_write_is_not_repeated_for_an_audience() {
-    let cluster = Cluster::slow_motion(3, &[("RAFTDECK_EXECUTOR_CONCURRENCY", "0")]);
-    let old = cluster.wait_for_leader().await;
-    let api = cluster.file.nodes[old.node as usize - 1].api.to_string();
-    let mut keys = KvClient::new(cluster.credentials().channel(&api).unwrap());
-    let put = |value: &'static str| PutRequest { key: "x".into(), value: value.into(), ..PutRequest::default() };
-    keys.put(put("1")).await.unwrap();
-    cluster.run(&format!("cut n{} --for 10m", old.node));
-    let lost = tokio::spawn(async move { keys.put(put("2")).await });
-    let has_successor = |all: &[NodeStatus]| all.iter().any(|node| node.role() == Role::Leader && node.term > old.term);
-    cluster.statuses_until("a successor", has_successor).await;
-    cluster.run("heal");
-    lost.await.unwrap().unwrap_err();
-    assert_eq!(cluster.run("keys get x").trim(), "1");
 }
 
 #[test]
