@@ -22,6 +22,12 @@ BY_HAND = {
     r"^raftdeck user set ": r"until raftdeck status; do sleep 0.2; done; \g<0>",
 }
 
+# The upgrade steps of the changelog, in the same form.
+UPGRADE_STEPS = {
+    # The page takes this backup without a quorum.
+    r"^raftdeck backup survivor\.backup": r"\g<0> --accept-data-loss",
+}
+
 
 def pages():
     found = sorted(str(page.relative_to(source())) for page in source().glob("docs/**/*.md"))
@@ -51,7 +57,7 @@ def test_the_commands_of_a_page(page, groups):
     commands = written if groups == "1" else with_groups(written, int(groups))
     if groups != "1" and commands == written:
         pytest.skip("does not apply: the page starts no cluster with one group")
-    for pattern, replacement in BY_HAND.items():
+    for pattern, replacement in (BY_HAND | UPGRADE_STEPS).items():
         commands = [re.sub(pattern, replacement, command) for command in commands]
     programs = Programs(BIN)
     with programs.home() as home:
