@@ -401,10 +401,10 @@ impl Model {
         self.keys.retain(|key| key.at_ms + ttl_ms > now_ms);
         // A refused bulk changes nothing.
         self.options.known_jobs = self.jobs.len();
-        let before = (self.jobs.clone(), self.keys.clone(), self.options.clone());
+        let before = (self.jobs.clone(), self.keys.clone(), self.options.clone(), self.finished);
         let submitted: Result<_, _> = jobs.iter().map(|request| self.submit_one(index, request)).collect();
         if submitted.is_err() {
-            (self.jobs, self.keys, self.options) = before;
+            (self.jobs, self.keys, self.options, self.finished) = before;
         }
         submitted
     }
