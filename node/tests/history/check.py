@@ -129,7 +129,7 @@ def key(payload: str) -> str:
 
 
 def unlike(new: Message, reply: Message, made: Job) -> str:
-    job, new = made.record, new | {"max_attempts": max(new["max_attempts"], made.attempts_granted())}
+    job = made.record
     fields = ("payload", "queue", "handler", "priority", "max_attempts", "timeout_ms", "retry_delay_ms")
     wrong = [f"{field} {job.get(field)!r}" for field in fields if new.get(field) != job.get(field)]
     wrong += [f"entry {job['submit_index']}"] if reply["index"] != job["submit_index"] else []

@@ -2,7 +2,6 @@
 
 from bisect import bisect_left, bisect_right
 from dataclasses import dataclass
-from itertools import pairwise
 
 from history import Message
 
@@ -58,15 +57,6 @@ class Job:
         cancel = (last.cancel and what != "retried") or what == "cancel_requested"
         ended = last.token if last.token != token else 0
         self.moments.append(Moment(index, what, after, token, ended, cancel, event.get("note", "")))
-
-    def attempts_granted(self) -> int:
-        """The attempts that retries have allowed: a finished job that is retried gets one more than it has used."""
-        used = granted = 0
-        for before, moment in pairwise(self.moments):
-            used += (moment.event == "claimed") - (moment.event == "released")
-            if moment.event == "retried" and before.state in ("cancelled", "discarded"):
-                granted = max(granted, used + 1)
-        return granted
 
     def during(self, index: int) -> list[Moment]:
         """The job before, within and after a log entry. Several calls share an entry, so each of these may be meant."""

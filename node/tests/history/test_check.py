@@ -131,7 +131,7 @@ FALSE: list[tuple[str, str, Callable[[Story], object]]] = [
     ("an acknowledged job is gone", "lost", lambda story: story.history.jobs.remove(story.jobs[4])),
     ("a known job is not found", "lost", call("get", outcome=REFUSED, error="NOT_FOUND")),
     ("a job has another priority", "submits", job(4, priority=6)),
-    ("a job got more attempts without a retry", "submits", job(4, max_attempts=4)),
+    ("a job got more attempts", "submits", job(4, max_attempts=4)),
     ("a completed job was retried", "lifecycle", job(1, state="available", history=[*Story.life(), event("retried", 30)])),
     ("a submit made two jobs", "submits", another("job1")),
     ("a key made two jobs", "submits", another("key4!5")),
