@@ -18,7 +18,7 @@ from raftdeck import Client, Worker
 from raftdeck.testing import TemporaryNode
 
 JOBS = 3000
-ROUNDS = 3
+ROUNDS = 5
 SLOTS = 8
 
 

@@ -44,7 +44,7 @@ PARTS = {
     "store": Part(scripts.store, page.plain_report, rounds_max=1),
     "soak": Part(loads.soak, page.plain_report, rounds_max=1, uses_generator=True),
 }
-ROUNDS = 3
+ROUNDS = 5
 QUICK_SECONDS = 1.5
 QUICK_SOAK_MINUTES = 0.1
 
