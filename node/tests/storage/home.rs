@@ -47,7 +47,7 @@ impl Home {
 
     pub(crate) fn copy_to(&self, copy: Home) -> Home {
         fs::create_dir(copy.data()).unwrap();
-        for file in fs::read_dir(self.data()).unwrap().map(|f| f.unwrap().path()) {
+        for file in fs::read_dir(self.data()).unwrap().map(|f| f.unwrap().path()).filter(|path| path.is_file()) {
             fs::copy(&file, copy.data().join(file.file_name().unwrap())).unwrap();
         }
         fs::copy(self.0.path().join("n1.id"), copy.0.path().join("n1.id")).unwrap();

@@ -1,6 +1,6 @@
 //! Damages each page of a state database. A salvage returns every job with a good copy, reports the others, and invents none.
 
-use std::{collections::BTreeMap, fs, os::unix::fs::FileExt as _};
+use std::{collections::BTreeMap, fs, os::unix::fs::FileExt as _, path::Path};
 
 use raftdeck_jobs::{Cancel, JobId, NewJob, Op, Submit};
 use raftdeck_keys::{Action, Put};
@@ -8,7 +8,7 @@ use raftdeck_raft::{Entry, EntryKind, GroupId, Index, Term, Write};
 use raftdeck_replica::{
     group::{self, Command},
     storage::{
-        BACKUP, Directory, Files, Opened, Record, STATE,
+        BACKUP, Directory, Files, Identity, LOG, Opened, Record, STATE,
         rescue::{
             repair::read_copy,
             salvage::{Losses, Scope},
@@ -17,13 +17,16 @@ use raftdeck_replica::{
     },
 };
 use raftdeck_state_machine::LogFormat;
-use raftdeck_test_support::directory::TestDirectory;
+use raftdeck_test_support::{directory::TestDirectory, released};
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use tokio_rusqlite::rusqlite::Connection;
 
-use super::home::{Home, append, start, write};
+use super::home::{Home, append, identity, start, write};
 
 const JOBS: u64 = 60;
+
+/// The first byte of a page that holds the rows of a table.
+const TABLE_LEAF: u8 = 13;
 
 /// Each job with its payload, encoded.
 type Jobs = BTreeMap<JobId, Vec<u8>>;
@@ -185,6 +188,108 @@ fn a_salvage_returns_every_job_with_a_good_copy() {
 #[ignore = "every page, with 21 seeds"]
 fn a_salvage_returns_every_job_with_a_good_copy_with_many_seeds() {
     assert_eq!(Vec::from_iter((1..=21).flat_map(|seed| damage_pages(seed, 1))).join("\n"), "");
+}
+
+/// Returns the failures to find all jobs after one page of the schema is zeroed. It deletes the log, which may have them too.
+fn lose_schema_pages(home: &Home) -> Vec<String> {
+    home.remove(LOG);
+    let schema = Vec::from_iter(pages_of(home).into_iter().filter(|page| page.table == "sqlite_schema"));
+    assert!(schema.len() > 1);
+    let (original, _) = salvage(&[home]).unwrap();
+    assert!(!original.is_empty());
+    let lose = |page: &Page| {
+        let damaged = home.copy_to(Home::in_memory());
+        let file = fs::File::options().write(true).open(damaged.data().join(STATE)).unwrap();
+        file.write_all_at(&vec![0; page.bytes as usize], page.offset.into()).unwrap();
+        match salvage(&[&damaged]) {
+            Ok((jobs, losses)) if jobs == original && losses.job_count() == 0 => None,
+            other => Some(format!("{page:?}: {:?}", other.map(|(_, losses)| losses))),
+        }
+    };
+    schema.iter().filter_map(lose).collect()
+}
+
+#[test]
+fn a_lost_page_of_the_schema_costs_no_job() {
+    assert_eq!(lose_schema_pages(&filled(&mut StdRng::seed_from_u64(1))).join("\n"), "");
+}
+
+#[test]
+fn a_lost_page_of_the_schema_costs_no_job_in_a_copy() {
+    let home = filled(&mut StdRng::seed_from_u64(1));
+    // This puts the indexes after the tables, as the copy for a snapshot does.
+    state_of(&home).execute_batch("vacuum").unwrap();
+    assert_eq!(lose_schema_pages(&home).join("\n"), "");
+}
+
+fn unpacked(archive: &Path) -> Home {
+    let home = Home::in_memory();
+    let mut tar = std::process::Command::new("tar");
+    tar.arg("-xzf").arg(archive).arg("-C").arg(home.0.path()).args(["--strip-components=1", "cluster"]);
+    assert!(tar.status().unwrap().success());
+    home
+}
+
+#[test]
+fn a_lost_page_of_the_schema_costs_no_job_in_the_files_of_any_release() {
+    let mut failures = Vec::new();
+    for archive in released::files("one-group.tar.gz") {
+        let upgraded = unpacked(&archive);
+        let log = Connection::open(upgraded.data().join(LOG)).unwrap();
+        let cluster_id = log.query_row("select cluster_id from identity", [], |row| row.get(0)).unwrap();
+        drop(log);
+        let directory = Directory::open(&upgraded.data()).unwrap();
+        raftdeck_replica::storage::open(&directory, &Identity { cluster_id, ..identity(1) }).unwrap();
+        drop(directory);
+        for (form, home) in [("as released", unpacked(&archive)), ("upgraded", upgraded)] {
+            let describe = |failure| format!("{}, {form}: {failure}", archive.display());
+            failures.extend(lose_schema_pages(&home).into_iter().map(describe));
+        }
+    }
+    assert_eq!(failures.join("\n"), "");
+}
+
+/// Gives one row of a table another id, as a flipped bit would, and returns the jobs that the salvage then loses.
+fn lost_with_wrong_id(table: &str, id: u16, wrong_id: u16) -> Vec<u64> {
+    let home = filled(&mut StdRng::seed_from_u64(1));
+    let original = readable(&state_of(&home));
+    let mut bytes = fs::read(home.data().join(STATE)).unwrap();
+    let encode = |id: u16| if id < 128 { vec![id as u8] } else { vec![0x80 | (id >> 7) as u8, id as u8 & 0x7f] };
+    let mut changed = 0;
+    for page in pages_of(&home).iter().filter(|page| page.table == table) {
+        let page = &mut bytes[page.offset as usize..][..page.bytes as usize];
+        let number_at = |page: &[u8], at: usize| usize::from(u16::from_be_bytes([page[at], page[at + 1]]));
+        let cells = if page[0] == TABLE_LEAF { number_at(page, 3) } else { 0 };
+        for cell in 0..cells {
+            // A cell begins with the size of its row, which has one or two bytes. The id follows.
+            let start = number_at(page, 8 + 2 * cell);
+            let at = start + 1 + usize::from(page[start] >= 0x80);
+            if page[at..].starts_with(&encode(id)) {
+                page[at..][..encode(id).len()].copy_from_slice(&encode(wrong_id));
+                changed += 1;
+            }
+        }
+    }
+    assert_eq!(changed, 1);
+    fs::write(home.data().join(STATE), bytes).unwrap();
+    let (jobs, losses) = salvage(&[&home]).unwrap();
+    let lost = Vec::from_iter(original.keys().filter(|job| jobs.get(job) != original.get(job)).map(|job| job.0));
+    assert_eq!(losses.listed_ids(), lost);
+    lost
+}
+
+#[test]
+fn a_row_with_a_wrong_id_costs_no_other_job() {
+    assert_eq!(lost_with_wrong_id("payloads", 20, 60), [20]);
+    assert_eq!(lost_with_wrong_id("payloads", 60, 20), [60]);
+    assert_eq!(lost_with_wrong_id("payload_pieces", 20 * 8, 60 * 8), [20]);
+}
+
+#[test]
+fn a_piece_with_a_wrong_id_keeps_its_place_in_the_payload() {
+    for (id, wrong_id) in [(0, 1), (1, 0), (3, 2)] {
+        assert_eq!(lost_with_wrong_id("payload_pieces", 60 * 8 + id, 60 * 8 + wrong_id), [0; 0]);
+    }
 }
 
 #[test]

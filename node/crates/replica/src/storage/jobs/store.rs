@@ -54,6 +54,10 @@ pub(crate) fn make_tables(tx: &Transaction<'_>) -> rusqlite::Result<()> {
 /// Writes the changed jobs. If a job's stored payload, error or history is corrupt, the job is written without it,
 /// and stays unreadable until it is repaired or deleted.
 pub(crate) fn write(tx: &Transaction<'_>, records: &JobRecords) -> Result<(), StorageError> {
+    // This comes before the other tables that a write creates, so that a salvage can find it without the schema.
+    if records.format.has(Feature::PayloadPieces) {
+        payloads::allow_pieces(tx).map_err(StorageError::sqlite(STATE))?;
+    }
     failed::make_index(tx, records.format).map_err(StorageError::sqlite(STATE))?;
     withdraw(tx, &records.withdrawn)?;
     write_jobs(tx, records)?;
@@ -91,9 +95,6 @@ fn withdraw(tx: &Transaction<'_>, withdrawn: &Withdrawn) -> Result<(), StorageEr
 /// Writes each changed job to `live` or `finished`, and deletes the rows that this makes obsolete.
 fn write_jobs(tx: &Transaction<'_>, records: &JobRecords) -> Result<(), StorageError> {
     let error = StorageError::sqlite(STATE);
-    if records.format.has(Feature::PayloadPieces) {
-        payloads::allow_pieces(tx).map_err(&error)?;
-    }
     let layout = Layout::of(tx).map_err(&error)?;
     // Skip needless deletes: in a short queue, most jobs finish before they are written, and most payloads are short.
     let last_live: Option<i64> = tx.value("select max(id) from live").map_err(&error)?;

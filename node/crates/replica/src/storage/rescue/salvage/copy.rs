@@ -12,13 +12,16 @@ use tokio_rusqlite::{
     rusqlite::{self, Connection, params_from_iter, types::Value},
 };
 
-use super::pages::{Found, Pages, SCHEMA_ROOT};
+use super::{
+    pages::{Found, Pages},
+    schema::Schema,
+};
 use crate::storage::{
     Files, STATE, StorageError,
     damaged_files::remove,
     jobs::{
-        self, expiries,
-        payloads::{self, PIECES},
+        self,
+        payloads::{PIECE_IDS_PER_JOB, PIECES},
     },
     sqlite::close,
     state::{
@@ -78,7 +81,7 @@ impl SalvagedCopy {
         let conn = connect_scratch(to, name)?;
         let tx = Transaction::begin(&conn).map_err(&error)?;
         let mut salvaged = SalvagedCopy { name: name.to_owned(), ..SalvagedCopy::default() };
-        for (table, root) in Schema::read(pages)?.make_tables(&tx).map_err(&error)? {
+        for (table, root) in Schema::read(pages)?.make_tables(&tx, pages)? {
             let mut copy = TableCopy::new(&tx, &table).map_err(&error)?;
             match root {
                 Some(root) => pages.walk(root, &mut |found| copy.add(found, serve_reads).map_err(&error))?,
@@ -127,57 +130,6 @@ impl SalvagedCopy {
                 || matches!(gap.before, Some(Value::Integer(before)) if id >= before);
             !is_outside
         })
-    }
-}
-
-/// The root page of each table of the original. `has_gap` is true if some schema rows could not be read.
-#[derive(Default)]
-struct Schema {
-    roots: BTreeMap<String, u32>,
-    has_gap: bool,
-}
-
-impl Schema {
-    fn read(pages: &Pages<'_>) -> Result<Schema, StorageError> {
-        let mut schema = Schema::default();
-        pages.walk(SCHEMA_ROOT, &mut |found| {
-            if let Found::Row { values, .. } = &found
-                && let [Value::Text(kind), Value::Text(name), Value::Text(table), Value::Integer(root), _] = &values[..]
-                && (kind != "table" || name == table)
-            {
-                schema.roots.insert(name.clone(), *root as u32);
-            } else {
-                schema.has_gap = true;
-            }
-            Ok(())
-        })?;
-        Ok(schema)
-    }
-
-    /// Creates the tables of the salvaged copy. Returns the tables that the original has or may have had, with their
-    /// root pages in the original.
-    fn make_tables(&self, tx: &Transaction<'_>) -> rusqlite::Result<BTreeMap<String, Option<u32>>> {
-        state::store::make_tables(tx)?;
-        if self.roots.contains_key(PIECES) || self.has_gap {
-            payloads::allow_pieces(tx)?;
-        }
-        let own: Vec<(String, u32)> = tx
-            .with_statement("select name, rootpage from sqlite_schema where type = 'table'", |select| {
-                select.query_map([], |row| row.try_into())?.collect()
-            })?;
-        // Tables created in the same order have the same root pages, so we can find tables whose schema rows are lost.
-        let has_same_roots = own.iter().all(|(table, root)| self.roots.get(table).is_none_or(|found| found == root));
-        let with_root = |(table, own_root): (String, u32)| match self.roots.get(&table).copied() {
-            Some(root) => Some((table, Some(root))),
-            None if self.has_gap => Some((table, has_same_roots.then_some(own_root))),
-            None => None,
-        };
-        let mut tables = own.into_iter().filter_map(with_root).collect::<BTreeMap<_, _>>();
-        if let Some(root) = self.roots.get(expiries::TABLE) {
-            expiries::make_table(tx)?;
-            tables.insert(expiries::TABLE.to_owned(), Some(*root));
-        }
-        Ok(tables)
     }
 }
 
@@ -273,7 +225,7 @@ impl<'a> TableCopy<'a> {
         if self.columns[0].is_key
             && let Some(id) = id
         {
-            values[0] = Value::Integer(id);
+            values[0] = Value::Integer(if self.table == PIECES { self.place_of_piece(id) } else { id });
         }
         let has_type = |(value, column): (&Value, &Column)| match (value, column.kind.as_str()) {
             (Value::Integer(_), "INTEGER") | (Value::Text(_), "TEXT") | (Value::Blob(_), "BLOB") => true,
@@ -287,8 +239,22 @@ impl<'a> TableCopy<'a> {
         if !has_checksum || !values.iter().zip(&self.columns).all(has_type) {
             return Ok(None);
         }
-        insert_row(self.tx, self.table, &values)?;
+        // No checksum covers an id. If two rows have the same one, believe the row that is in order.
+        let follows_last =
+            matches!((&self.last_key, &values[0]), (Some(Value::Integer(last)), Value::Integer(key)) if key > last);
+        insert(self.tx, if follows_last { "replace" } else { "ignore" }, self.table, &values)?;
         Ok(values.into_iter().next())
+    }
+
+    /// Returns the id that a piece of a payload should have. A job's pieces are numbered without holes, so only the
+    /// job is taken from the stored id.
+    fn place_of_piece(&self, id: i64) -> i64 {
+        let job = id.div_euclid(PIECE_IDS_PER_JOB);
+        match self.last_key {
+            _ if self.open_gap.is_some() || !self.is_in_order => id,
+            Some(Value::Integer(last)) if last.div_euclid(PIECE_IDS_PER_JOB) == job => last.saturating_add(1),
+            _ => job * PIECE_IDS_PER_JOB,
+        }
     }
 
     fn open_gap(&mut self) {
@@ -304,8 +270,12 @@ impl<'a> TableCopy<'a> {
 
 /// Inserts a row, unless its key already exists.
 pub(super) fn insert_row(tx: &Transaction<'_>, table: &str, values: &[Value]) -> rusqlite::Result<()> {
+    insert(tx, "ignore", table, values)
+}
+
+fn insert(tx: &Transaction<'_>, on_conflict: &str, table: &str, values: &[Value]) -> rusqlite::Result<()> {
     tx.execute(
-        &format!("insert or ignore into {table} values ({})", vec!["?"; values.len()].join(", ")),
+        &format!("insert or {on_conflict} into {table} values ({})", vec!["?"; values.len()].join(", ")),
         params_from_iter(values),
     )
 }

@@ -21,6 +21,7 @@ mod donors;
 mod losses;
 mod pages;
 mod rebuild;
+mod schema;
 
 use std::{cmp::Reverse, collections::BTreeSet};
 

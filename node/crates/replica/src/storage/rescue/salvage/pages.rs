@@ -205,6 +205,11 @@ impl<'a> Pages<'a> {
         Ok(())
     }
 
+    /// Returns whether a page belongs to a table with row ids, or `None` if it does not look like part of any tree.
+    pub(super) fn has_row_ids(&self, number: u32) -> Result<Option<bool>, StorageError> {
+        Ok(Node::parse(&self.page(number)?, 0).map(|node| matches!(node.kind, TABLE_INTERIOR | TABLE_LEAF)))
+    }
+
     /// Visits every row that we can find in the table with this root page.
     pub(super) fn walk(&self, root: u32, visit: Visit<'_>) -> Result<(), StorageError> {
         self.descend(root, 0, &mut BTreeSet::new(), visit)
