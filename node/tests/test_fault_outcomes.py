@@ -1,14 +1,11 @@
 """An injected fault gives clients the outcomes of the real one, whichever node and protocol they use."""
 
 import json
-import os
-import socket
 import time
 import tomllib
 import urllib.error
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
 
 import grpc
 import pytest
@@ -91,27 +88,12 @@ def cluster(request, own_cluster, tmp_path):
     return start(own_cluster, tmp_path, request.param)
 
 
-def free_port():
-    """Returns the first of 30 free ports. Each process of pytest has its own candidates."""
-    worker = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
-    for first in range(9_000 + 30 * worker, 9_970, 300):
-        try:
-            with ExitStack() as listeners:
-                for port in range(first, first + 30):
-                    listeners.enter_context(socket.create_server(("127.0.0.1", port)))
-            return first
-        except OSError:
-            continue
-    raise AssertionError("no free ports")
-
-
 def start(cluster, folder, groups):
     """The handler `stay` notes which node has started it, and keeps running."""
     handlers = folder / "handlers.toml"
     stay = ["sh", "-c", f"echo $PPID >> {folder / 'started'}; exec sleep 600"]
     handlers.write_text(f"[handlers.later]\nexternal = true\n[handlers.stay]\ncommand = {json.dumps(stay)}\n")
-    port = free_port()
-    ports = ["--etcd-port", str(port), "--http-port", str(port + 1)]
+    ports = ["--etcd-port", str(cluster.ports.etcd), "--http-port", str(cluster.ports.http)]
     return cluster.up("--nodes", "3", "--groups", str(groups), "--enable-faults", "--handlers", handlers, *ports)
 
 

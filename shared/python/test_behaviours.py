@@ -1,7 +1,6 @@
 """Runs `shared/tests/behaviours.txt` with the Python package and over HTTP."""
 
 import json
-import socket
 from contextlib import closing
 from http.client import HTTPConnection
 from urllib.parse import urlencode
@@ -135,8 +134,7 @@ class Player:
 @pytest.mark.parametrize("groups", ["1", "4"])
 @pytest.mark.parametrize("way", ["package", "http"])
 def test_the_common_behaviours(own_cluster, cleanup, way, groups):
-    with socket.create_server(("127.0.0.1", 0)) as probe:
-        port = probe.getsockname()[1]
+    port = own_cluster.ports.http
     own_cluster.up("--nodes", "1", "--groups", groups, "--http-port", str(port))
     player = Player(Http(port) if way == "http" else Package(cleanup.enter_context(Client(own_cluster.addresses()))))
     for line in (ROOT / "shared/tests/behaviours.txt").read_text().splitlines():

@@ -4,7 +4,6 @@ import http.client
 import os
 import shlex
 import shutil
-import socket
 import subprocess
 from contextlib import ExitStack, closing
 from pathlib import Path
@@ -13,11 +12,6 @@ import pytest
 from local_cluster import BIN, TIMEOUT, Cluster, until
 
 NOBODY = 65534
-
-
-def free_ports(count: int) -> list[int]:
-    with ExitStack() as stack:
-        return [stack.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for _ in range(count)]
 
 
 def last_backup(port: int) -> float:
@@ -69,10 +63,10 @@ def test_the_printed_steps_restore_onto_a_new_machine(own_cluster: Cluster, tmp_
     steps = old.run("init", "127.0.0.1", "--from", backup, "--clients", old.folder / "certs", "--output", output)
     assert "handler copy: runs cat" in steps
     file = output / "cluster.toml"
-    api, peer, metrics = free_ports(3)
+    new = cleanup.enter_context(Cluster(output))
+    api, peer, metrics = new.ports.api, new.ports.peer, new.ports.metrics
     for default, port in [(7101, api), (7201, peer), (7301, metrics)]:
         file.write_text(file.read_text().replace(f':{default}"', f':{port}"'))
-    new = cleanup.enter_context(Cluster(output))
     new.target = ["--cluster", file]
 
     # A renewal reaches a client that was put into the folder of a machine.
@@ -134,7 +128,7 @@ def test_a_restore_with_work_in_any_group_is_held_on_every_node(
     old.run("backup", tmp_path / "backup")
     with Cluster(tmp_path / "new") as new:
         release = f"raftdeck release --dir {new.folder}"
-        assert (release in new.run("restore", tmp_path / "backup")) == bool(work)
+        assert (release in new.restore(tmp_path / "backup")) == bool(work)
         assert (" release " in new.run("up", "--bg")) == bool(work)
         assert f"{3 if work else 0} groups held" in new.run("release", "--dry-run")
         new.run("release")

@@ -40,7 +40,7 @@ def test_applied_retention_takes_effect_and_is_restored(own_cluster: Cluster, tm
     cluster.run("config", "address", "n1", "--http", "127.0.0.1:1")
     cluster.run("backup", tmp_path / "backup")
     with Cluster(tmp_path / "restored") as restored:
-        restored.run("restore", tmp_path / "backup")
+        restored.restore(tmp_path / "backup")
         # The new file has the applied settings, and an edit of it counts from the first start.
         edited(restored, "keep_finished = 1\n", "keep_finished = 5\n").replace(restored.folder / "cluster.toml")
         shown = restored.up().json("config", "show")
@@ -97,11 +97,9 @@ def test_a_moved_node_is_found_by_nodes_with_old_files(own_cluster: Cluster) -> 
 
 
 @pytest.mark.parametrize("groups", ["1", "3"])
-def test_a_second_add_corrects_the_peer_address(own_cluster: Cluster, tmp_path: Path, groups: str) -> None:
+def test_a_second_add_corrects_the_peer_address(own_cluster: Cluster, groups: str) -> None:
     cluster = own_cluster.up("--nodes", "1", "--groups", groups)
-    with Cluster(tmp_path / "ports") as other:
-        free = other.up("--nodes", "1").json("members")["members"][0]
-    api, peer = free["api"], free["peer"]
+    api, peer = f"127.0.0.1:{cluster.ports.api + 1}", f"127.0.0.1:{cluster.ports.peer + 1}"
     file = edited(cluster, "[[nodes]]", f'[[nodes]]\nid = 2\napi = "{api}"\npeer = "{peer}"\njoins = true\n[[nodes]]')
     cluster.spawn("n2", ["--cluster", file, "--node", "n2", "--data", cluster.folder / "n2"])
     until(lambda: "is up" in (cluster.folder / "n2.log").read_text())

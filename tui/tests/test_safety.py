@@ -194,8 +194,7 @@ def test_the_secrets_of_handlers_are_neither_printed_nor_readable(own_cluster: C
 
 @pytest.mark.skipif(os.geteuid() != 0 or sys.platform != "linux", reason="needs root on Linux, to act as another user")
 def test_without_tls_other_users_get_only_probes(own_cluster: Cluster, cleanup: ExitStack) -> None:
-    with socket.create_server(("127.0.0.1", 0)) as one, socket.create_server(("127.0.0.1", 0)) as other:
-        http_port, etcd_port = one.getsockname()[1], other.getsockname()[1]
+    http_port, etcd_port = own_cluster.ports.http, own_cluster.ports.etcd
     cluster = own_cluster.up("--nodes", "1", "--http-port", str(http_port), "--etcd-port", str(etcd_port))
     public = Path(cleanup.enter_context(tempfile.TemporaryDirectory()))
     public.chmod(0o755)

@@ -10,6 +10,8 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any, TypeVar
 
+from reserved_ports import Ports, reserve
+
 if sys.version_info >= (3, 11):
     from typing import Self
 
@@ -53,6 +55,7 @@ class Cluster:
         self.target: Sequence[Word] = ["--dir", folder]
         self.wrapper: Sequence[Word] = []
         self.children: dict[str, subprocess.Popen[bytes]] = {}
+        self._ports: Ports | None = None
 
     def __enter__(self) -> Self:
         return self
@@ -62,6 +65,15 @@ class Cluster:
             self.kill_child(name)
         if any(self.folder.glob("*/pid")):
             Cluster(self.folder, self.programs).run("down", "--now")
+        if self._ports:
+            self._ports.release()
+            self._ports = None
+
+    @property
+    def ports(self) -> Ports:
+        """The block of ports that this cluster keeps to its end, even while its nodes are down."""
+        self._ports = self._ports or reserve()
+        return self._ports
 
     def command(self, *words: Word) -> list[Word]:
         return [*self.wrapper, self.programs / "raftdeck", *self.target, *words]
@@ -83,16 +95,21 @@ class Cluster:
         return json.loads(self.run("--json", *words))
 
     def up(self, *options: Word) -> Self:
-        """Starts the nodes that are down, and waits for a leader. A new cluster gets `TIMING`."""
+        """Starts the nodes that are down, and waits for a leader. A new cluster gets `ports` and `TIMING`."""
         file = self.folder / "cluster.toml"
         if file.exists():
             self.run("up", "--bg", *options)
             return self
         # The file does not exist before the nodes start, so they get its timing from their environment.
-        self.run("up", "--bg", *options, env={**os.environ, **TIMING_VARIABLES})
+        variables = {**os.environ, **TIMING_VARIABLES}
+        self.run("up", "--bg", "--base-port", str(self.ports.api), *options, env=variables)
         for name, value in TIMING.items():
             file.write_text(re.sub(rf"{name} = \d+", f"{name} = {value}", file.read_text()))
         return self
+
+    def restore(self, backup: Path) -> str:
+        """Makes a new cluster of a backup, without starting it. Returns the command's output."""
+        return self.run("restore", backup, "--base-port", str(self.ports.api))
 
     def spawn(self, name: str, words: Sequence[Word], wrapper: Sequence[Word] = (), cwd: Word | None = None) -> None:
         """Starts a node with these arguments, and does not wait for it. Its log is `NAME.log` in the folder."""
