@@ -181,22 +181,29 @@ fn a_job_whose_evicted_error_is_corrupt_gets_it_back_from_a_peer() {
 
 /// Overwrites the start of the first page of a table or an index.
 fn overwrite_root(home: &Home, node: &Opened, name: &str, bytes: &[u8]) {
-    node.state.execute_batch("pragma wal_checkpoint(truncate)").unwrap();
     let sql = "select (rootpage - 1) * page_size from sqlite_schema, pragma_page_size where name = ?";
-    let at: u32 = node.state.query_row(sql, [name], |row| row.get(0)).unwrap();
+    overwrite(home, node, node.state.query_row(sql, [name], |row| row.get(0)).unwrap(), bytes);
+}
+
+fn overwrite(home: &Home, node: &Opened, at: u32, bytes: &[u8]) {
+    node.state.execute_batch("pragma wal_checkpoint(truncate)").unwrap();
     let file = std::fs::File::options().write(true).open(home.data().join("state.db")).unwrap();
     file.write_all_at(bytes, at.into()).unwrap();
     node.state.execute_batch("pragma shrink_memory").unwrap();
 }
 
 fn rewrite(home: &Home, node: &mut Opened) {
+    assert!(is_rewritten(home, node));
+}
+
+fn is_rewritten(home: &Home, node: &mut Opened) -> bool {
     let directory = Directory::open(&home.data()).unwrap();
     let files = GroupFiles { files: &directory as &dyn Files, group: GroupId::FIRST };
     let disk = GroupDisk { group: GroupId::FIRST, files, store: &node.state_store, chunk_bytes: 1 << 20 };
     let live = node.machine.service().jobs.live().map(|job| (job.id, job.digest())).collect();
     let done =
         disk.run_state(&mut node.state, StateTask::Rewrite { bytes_max: u64::MAX, live, accepts_read_errors: true });
-    assert!(matches!(done, Ok(StateDone::Rewritten)), "{done:?}");
+    matches!(done.unwrap(), StateDone::Rewritten)
 }
 
 #[test]
@@ -238,4 +245,38 @@ fn a_node_does_not_take_its_own_cleared_state_for_a_replaced_file() {
     raftdeck_replica::storage::snapshot::install_empty(&mut node.state, &directory).unwrap();
     directory.check().unwrap();
     assert_eq!(node.state_store.job(&node.state, JobId(1)).unwrap(), None);
+}
+
+#[test]
+fn a_finished_job_that_its_page_hides_is_found_and_repaired() {
+    let [(home, mut node), (_b, peer)] = [0, 0].map(|more| filled(LogFormat::NEWEST, more));
+    // Write a leaf header that claims one cell instead of two.
+    overwrite_root(&home, &node, "finished", &[13, 0, 0, 0, 1]);
+    let error = scrub::step(&node.state, Cursor::default(), u64::MAX, false).unwrap_err();
+    assert!(error.to_string().contains("the finished job 4 is missing"), "{error}");
+    rewrite(&home, &mut node);
+    let record = Record::Job(JobId(4));
+    assert_eq!(scrubbed(&node), std::slice::from_ref(&record));
+    let copy = read_copy(&peer.state, &record).unwrap();
+    assert_eq!(repair(&node.state, &record, copy.as_deref()).unwrap(), Verdict::Repaired);
+    StateStore::check_all(&node.state).unwrap();
+}
+
+#[test]
+fn a_wrong_id_in_the_order_of_finished_jobs_is_no_missing_job() {
+    let (_home, node) = filled(LogFormat::NEWEST, 0);
+    node.state.execute("update finish_order set job = 12 where job = 4", []).unwrap();
+    assert_eq!(scrubbed(&node), []);
+}
+
+#[test]
+fn a_schema_that_hides_tables_is_found_and_not_copied() {
+    let (home, mut node) = filled(LogFormat::NEWEST, 0);
+    let last_leaf = "select (pageno - 1) * pgsize from dbstat where name = 'sqlite_schema' order by path desc limit 1";
+    let at = node.state.query_row(last_leaf, [], |row| row.get(0)).unwrap();
+    overwrite(&home, &node, at, &[13, 0, 0, 0, 1]);
+    let error = scrub::step(&node.state, Cursor::default(), u64::MAX, false).unwrap_err();
+    assert!(error.to_string().contains("its list of tables is corrupt"), "{error}");
+    assert!(!is_rewritten(&home, &mut node));
+    assert!(read_copy(&node.state, &Record::Job(JobId(4))).unwrap().is_some());
 }

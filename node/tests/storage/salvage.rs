@@ -222,6 +222,57 @@ fn a_lost_page_of_the_schema_costs_no_job_in_a_copy() {
     assert_eq!(lose_schema_pages(&home).join("\n"), "");
 }
 
+/// Returns the failures to save all jobs and keys after one bit is flipped, both at once and after a start of the node.
+fn flip_in_schema(intact: &Home, at: usize, bit: u8) -> Vec<String> {
+    let original = readable(&state_of(intact));
+    let damaged = intact.copy_to(Home::in_memory());
+    let mut bytes = fs::read(damaged.data().join(STATE)).unwrap();
+    bytes[at] ^= bit;
+    fs::write(damaged.data().join(STATE), bytes).unwrap();
+    let mut failures = Vec::new();
+    for is_started in [false, true] {
+        if is_started && damaged.open().machine.applied() > 0 {
+            failures.push(format!("bit {bit} at {at}: the node has not noticed"));
+        }
+        match salvage(&[&damaged]) {
+            Ok((jobs, losses)) if jobs == original && losses.is_empty() => {}
+            other => {
+                failures.push(format!("bit {bit} at {at}: {:?}", other.map(|(jobs, losses)| (jobs.len(), losses))))
+            }
+        }
+    }
+    failures
+}
+
+#[test]
+fn a_schema_with_too_few_rows_is_noticed_and_costs_nothing() {
+    let intact = filled(&mut StdRng::seed_from_u64(1));
+    let bytes = fs::read(intact.data().join(STATE)).unwrap();
+    let mut failures = Vec::new();
+    for page in pages_of(&intact).iter().filter(|page| page.table == "sqlite_schema") {
+        // The low byte of the number of cells. The first page begins with the header of the file.
+        let at = page.offset.max(100) as usize + 4;
+        for bit in (0..8).map(|bit| 1 << bit).filter(|bit| bytes[at] & bit != 0) {
+            failures.extend(flip_in_schema(&intact, at, bit));
+        }
+    }
+    assert_eq!(failures.join("\n"), "");
+}
+
+#[test]
+fn a_wrong_root_page_is_noticed_and_costs_nothing() {
+    let intact = filled(&mut StdRng::seed_from_u64(1));
+    let bytes = fs::read(intact.data().join(STATE)).unwrap();
+    let mut failures = Vec::new();
+    for table in ["meta", "key_changes", "live", "finished", "payload_pieces"] {
+        // The number of the root page is stored just before the definition. Unused space may hold an old copy of both.
+        let definition = format!("CREATE TABLE {table} ");
+        let at = bytes.windows(definition.len()).rposition(|text| text == definition.as_bytes()).unwrap() - 1;
+        failures.extend([1, 2, 64].into_iter().flat_map(|bit| flip_in_schema(&intact, at, bit)));
+    }
+    assert_eq!(failures.join("\n"), "");
+}
+
 fn unpacked(archive: &Path) -> Home {
     let home = Home::in_memory();
     let mut tar = std::process::Command::new("tar");

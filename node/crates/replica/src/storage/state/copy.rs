@@ -9,6 +9,7 @@ use tokio_rusqlite::{
     rusqlite::{self, Connection, types::ToSqlOutput},
 };
 
+use super::{schema, store::lacks_finished_jobs};
 use crate::storage::{
     STATE,
     error::StorageError,
@@ -32,6 +33,7 @@ pub(crate) fn copy_rows(
     serve_reads: &dyn Fn(),
 ) -> Result<(), StorageError> {
     let error = StorageError::sqlite(STATE);
+    schema::check(from)?;
     let copying = Copying::begin(from, to, serve_reads).map_err(&error)?;
     // Copy each table in one scan. If a table of jobs or payloads has an unreadable page, fetch its remaining rows one
     // by one.
@@ -42,7 +44,8 @@ pub(crate) fn copy_rows(
                 broken.push(table);
             }
             Err(error) if error.is_corruption() && table == "live" && !live.is_empty() => copying.rest_of_live(live)?,
-            copied => copied?,
+            Ok(rows) if table == "finished" && lacks_finished_jobs(from, rows) => broken.push(table),
+            copied => drop(copied?),
         }
     }
     if broken.iter().any(|table| table == "finished") {
@@ -94,8 +97,9 @@ impl<'a> Copying<'a> {
         Ok(())
     }
 
-    /// Copies the rows that match `condition`. An error in reading the original does not fail the transaction.
-    fn rows(&self, table: &str, condition: &str) -> Result<(), StorageError> {
+    /// Copies the rows that match `condition`, and returns their number. An error in reading the original does not fail
+    /// the transaction.
+    fn rows(&self, table: &str, condition: &str) -> Result<u64, StorageError> {
         let error = StorageError::sqlite(STATE);
         (self.serve_reads)();
         let mut select = self.from.prepare(&format!("select * from \"{table}\" {condition}")).map_err(&error)?;
@@ -104,10 +108,11 @@ impl<'a> Copying<'a> {
         let copied = self.tx.with_statement(&sql, |insert| {
             let mut rows = select.query([])?;
             let mut bytes = 0;
+            let mut count = 0;
             loop {
                 let row = match rows.next() {
                     Ok(Some(row)) => row,
-                    end => return Ok(end.map(drop)),
+                    end => return Ok(end.map(|_| count)),
                 };
                 for column in 0..columns {
                     let value = row.get_ref(column)?;
@@ -116,6 +121,7 @@ impl<'a> Copying<'a> {
                     insert.raw_bind_parameter(column + 1, ToSqlOutput::Borrowed(value))?;
                 }
                 insert.raw_execute()?;
+                count += 1;
                 if bytes >= COPIED_BYTES_MAX {
                     bytes = 0;
                     (self.serve_reads)();
@@ -129,7 +135,7 @@ impl<'a> Copying<'a> {
     fn row(&self, table: &str, id: i64) -> Result<bool, StorageError> {
         match self.rows(table, &format!("where id = {id}")) {
             Err(error) if error.is_corruption() => Ok(false),
-            copied => copied.map(|()| true),
+            copied => copied.map(|_| true),
         }
     }
 
@@ -149,8 +155,8 @@ impl<'a> Copying<'a> {
         Ok(())
     }
 
-    /// Copies the finished jobs that `finish_order` lists but the copy still lacks. An unreadable job gets an empty row
-    /// with a wrong checksum.
+    /// Copies the finished jobs that `finish_order` lists but the copy still lacks. A job that is unreadable or missing
+    /// gets an empty row with a wrong checksum.
     fn rest_of_finished(&self) -> Result<(), StorageError> {
         let error = StorageError::sqlite(STATE);
         let missing = "select distinct job from finish_order where job not in (select id from finished)";
@@ -159,10 +165,9 @@ impl<'a> Copying<'a> {
             .with_statement(missing, |select| select.query_map([], |row| row.get(0))?.collect())
             .map_err(&error)?;
         for id in ids {
-            if !self.row("finished", id)? {
-                let empty = "insert into finished values (?, ?, '', '', x'', 1)";
-                self.tx.execute(empty, params![id, JobState::Completed.number()]).map_err(&error)?;
-            }
+            self.row("finished", id)?;
+            let empty = "insert or ignore into finished values (?, ?, '', '', x'', 1)";
+            self.tx.execute(empty, params![id, JobState::Completed.number()]).map_err(&error)?;
         }
         Ok(())
     }
@@ -198,7 +203,7 @@ impl<'a> Copying<'a> {
             let ids = piece_ids(job..=job);
             match self.rows(PIECES, &format!("where id between {} and {}", ids.start(), ids.end())) {
                 Err(error) if error.is_corruption() => {}
-                copied => copied?,
+                copied => drop(copied?),
             }
         }
         Ok(())

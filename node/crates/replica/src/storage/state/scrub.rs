@@ -9,7 +9,8 @@ use tokio_rusqlite::rusqlite::{Connection, Row};
 
 use super::{
     record::{Record, RowKey},
-    store::checked,
+    schema,
+    store::{checked, lacks_finished_jobs},
 };
 use crate::storage::{
     STATE,
@@ -26,7 +27,7 @@ const ROW_BYTES: u64 = 200;
 /// Where a pass continues. The default is its beginning.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Cursor {
-    /// The current table. The job tables come first, followed by those of the services.
+    /// The current table. The job tables come first, followed by those of the services and `finish_order`.
     table: usize,
     after: Option<RowKey>,
 }
@@ -46,15 +47,17 @@ pub struct Scrubbed {
 pub fn step(conn: &Connection, from: Cursor, bytes_max: u64, moves_payloads: bool) -> Result<Scrubbed, StorageError> {
     if from == Cursor::default() {
         drop_cache(conn)?; // A small database would otherwise never be read from its file.
+        schema::check(conn)?;
     }
     let mut step = Step { conn, bytes_max, moves_payloads, scrubbed: Scrubbed::default(), to_move: Vec::new() };
     let mut after = from.after;
     // Continue through the tables until the budget runs out. A check returns the key to resume after, or `None` at the
     // end of its table.
-    for table in from.table..JOB_TABLES.len() + TABLES.len() {
+    for table in from.table..=JOB_TABLES.len() + TABLES.len() {
         after = match table.checked_sub(JOB_TABLES.len()) {
             None => step.check_jobs(table, after)?,
-            Some(position) => step.check_rows(TABLES[position], after)?,
+            Some(position) if position < TABLES.len() => step.check_rows(TABLES[position], after)?,
+            Some(_) => step.check_finish_order(after)?,
         };
         if after.is_some() {
             step.scrubbed.next = Some(Cursor { table, after });
@@ -126,6 +129,24 @@ impl Step<'_> {
                 Err(_) => step.scrubbed.corrupt.push(Record::Row { table: schema.table.into(), key: key.clone() }),
             }
             Ok(())
+        })
+    }
+
+    /// Checks that each job in `finish_order` has a record, because a corrupt page can hide rows without an error.
+    fn check_finish_order(&mut self, after: Option<RowKey>) -> Result<Option<RowKey>, StorageError> {
+        let error = StorageError::sqlite(STATE);
+        let select = "select job, job in (select id from finished), seq from finish_order";
+        self.walk(select, ("seq", KeyKind::Number), after, |step, row, _| {
+            if row.get(1).map_err(&error)? {
+                return Ok(());
+            }
+            // `finish_order` has no checksum, so its id may be what is wrong.
+            let found: i64 = step.conn.value("select count(*) from finished").map_err(&error)?;
+            if !lacks_finished_jobs(step.conn, found.cast_unsigned()) {
+                return Ok(());
+            }
+            let job = JobId(row.get::<_, i64>(0).map_err(&error)?.cast_unsigned());
+            Err(StorageError::Corrupt(format!("{STATE}: the finished job {job} is missing")))
         })
     }
 

@@ -27,6 +27,7 @@ use tokio_rusqlite::{
 };
 use tracing::warn;
 
+use super::schema;
 use crate::{
     group::{Changes, LogCompaction, Machine},
     storage::{
@@ -101,6 +102,7 @@ pub(crate) struct StateRead {
 /// `Corrupt` if the content is not what was written.
 pub(crate) fn read(conn: &mut Connection) -> Result<StateRead, StorageError> {
     prepare(conn, STATE, "FULL")?;
+    schema::check(conn)?;
     Transaction::run(conn, make_tables).map_err(StorageError::sqlite(STATE))?;
     let read = read_prepared(conn)?;
     // If there are blocks but we could not use them, they are corrupt or outdated.
@@ -306,8 +308,8 @@ fn read_table(
     Ok(())
 }
 
-/// Checks all pages, indexes and job records, and that no finished job is missing. Nothing else would notice a missing
-/// finished job, because the state machine does not need them.
+/// Checks all pages, indexes and job records, and that no finished job is missing. The state machine would not notice a
+/// missing finished job, because it does not need them.
 pub(crate) fn check_records(conn: &Connection) -> Result<LiveSummary, StorageError> {
     let check: String =
         conn.query_row("pragma integrity_check(1)", [], |r| r.get(0)).map_err(StorageError::sqlite(STATE))?;
@@ -323,6 +325,12 @@ pub(crate) fn check_records(conn: &Connection) -> Result<LiveSummary, StorageErr
         )));
     }
     Ok(live)
+}
+
+/// Returns whether the database must have more than `found` finished jobs. False if its totals cannot be read.
+pub(crate) fn lacks_finished_jobs(conn: &Connection, found: u64) -> bool {
+    let (Ok(Some(meta)), Ok((deleted, _))) = (read_meta(conn), deletion::deleted(conn)) else { return false };
+    found < meta.finish_seq.saturating_sub(deleted)
 }
 
 pub(crate) fn read_meta(db: &impl Database) -> Result<Option<Meta>, StorageError> {

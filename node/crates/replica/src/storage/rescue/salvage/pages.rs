@@ -156,13 +156,16 @@ impl<'a> Pages<'a> {
         Ok(())
     }
 
+    /// Returns the last root page, or zero if the file has no pointer maps. `None` if its header is lost.
+    pub(super) fn largest_root(&self) -> Result<Option<u32>, StorageError> {
+        let first = self.page(SCHEMA_ROOT)?;
+        Ok(u32_at(&first, 52).filter(|_| first.starts_with(b"SQLite format 3")))
+    }
+
     /// Reads the pointer maps. The first is page 2, and each covers the pages up to the next. Files from release 0.1.0
     /// have none.
     fn read_pointer_maps(&mut self) -> Result<(), StorageError> {
-        let first = self.page(SCHEMA_ROOT)?;
-        // The header field at offset 52 is zero if the database has no pointer maps.
-        let largest_root = u32_at(&first, 52);
-        if first.starts_with(b"SQLite format 3") && largest_root == Some(0) {
+        if self.largest_root()? == Some(0) {
             return Ok(());
         }
         for nominal_page in (2..=self.count).step_by(PAGE_BYTES / POINTER_BYTES + 1) {

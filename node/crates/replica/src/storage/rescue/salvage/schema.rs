@@ -1,10 +1,10 @@
-//! Finds the root page of each table of a state database, even if a page of its schema is lost.
+//! Finds the root page of each table of a state database, even if its schema is corrupt.
 //!
 //! SQLite gives new tables and indexes consecutive root pages. The order in which they were created therefore tells
 //! the roots that the schema no longer has. The rows that are left, and the kinds of the root pages, show which order
 //! this file has.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, ops::RangeInclusive};
 
 use tokio_rusqlite::rusqlite::{self, types::Value};
 
@@ -66,7 +66,6 @@ struct Object {
 }
 
 /// The root page of each table and index of the original. `has_gap` is true if some schema rows could not be read.
-#[derive(Default)]
 pub(super) struct Schema {
     roots: BTreeMap<String, u32>,
     has_gap: bool,
@@ -74,19 +73,27 @@ pub(super) struct Schema {
 
 impl Schema {
     pub(super) fn read(pages: &Pages<'_>) -> Result<Schema, StorageError> {
-        let mut schema = Schema::default();
+        let mut rows = Vec::new();
+        let mut has_gap = false;
         pages.walk(SCHEMA_ROOT, &mut |found| {
             if let Found::Row { values, .. } = &found
                 && let [Value::Text(kind), Value::Text(name), Value::Text(table), Value::Integer(root), _] = &values[..]
                 && (kind != "table" || name == table)
             {
-                schema.roots.insert(name.clone(), *root as u32);
+                // Triggers and views have no pages.
+                if matches!(kind.as_str(), "table" | "index") {
+                    rows.push((name.clone(), *root as u32));
+                }
             } else {
-                schema.has_gap = true;
+                has_gap = true;
             }
             Ok(())
         })?;
-        Ok(schema)
+        let all_roots = FIRST_ROOT..=pages.largest_root()?.unwrap_or(0);
+        correct_roots(&mut rows, &all_roots);
+        // A page of the schema can also lose rows and still look whole.
+        has_gap |= all_roots.into_iter().any(|root| claims(&rows, root) == 0);
+        Ok(Schema { roots: rows.into_iter().collect(), has_gap })
     }
 
     /// Creates the tables of the salvaged copy. Returns the tables that the original has or may have had, with their
@@ -155,5 +162,23 @@ impl Schema {
             }
         }
         Ok(true)
+    }
+}
+
+/// Returns how many rows of the schema name this root page.
+fn claims(rows: &[(String, u32)], root: u32) -> usize {
+    rows.iter().filter(|(_, claimed)| *claimed == root).count()
+}
+
+/// Gives each row with a shared or impossible root the root after that of the row before it, if no row names that one.
+fn correct_roots(rows: &mut [(String, u32)], all_roots: &RangeInclusive<u32>) {
+    let mut expected = FIRST_ROOT;
+    for place in 0..rows.len() {
+        let (_, root) = rows[place];
+        let is_doubtful = claims(rows, root) > 1 || !all_roots.contains(&root);
+        if is_doubtful && all_roots.contains(&expected) && claims(rows, expected) == 0 {
+            rows[place].1 = expected;
+        }
+        expected = rows[place].1.saturating_add(1);
     }
 }
