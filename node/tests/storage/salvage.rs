@@ -237,7 +237,7 @@ fn flip_in_schema(intact: &Home, at: usize, bit: u8) -> Vec<String> {
         match salvage(&[&damaged]) {
             Ok((jobs, losses)) if jobs == original && losses.is_empty() => {}
             other => {
-                failures.push(format!("bit {bit} at {at}: {:?}", other.map(|(jobs, losses)| (jobs.len(), losses))))
+                failures.push(format!("bit {bit} at {at}: {:?}", other.map(|(jobs, losses)| (jobs.len(), losses))));
             }
         }
     }
