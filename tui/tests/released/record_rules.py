@@ -29,7 +29,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 from local_cluster import Cluster, until
-from raftdeck import Client, Refused
+from raftdeck import Client, Refused, groups
 from raftdeck import jobs_pb2 as wire
 from raftdeck.options import JobOptions
 from record_data import HANDLERS, kill
@@ -41,6 +41,7 @@ HOUR = 60 * MINUTE
 DAY = 24 * HOUR
 CLOCK_TOLERANCE = 30
 CLOCK_POLL_PAUSE = 0.4
+RETENTION_TIMEOUT = 3 * MINUTE  # After a step forwards, retention waits a minute for a correction.
 LEASE_MS = 600_000
 OLDER_THAN_ANY_JOB_MS = 1000 * 365 * DAY
 
@@ -137,6 +138,7 @@ class Clock:
     def __init__(self, file: Path) -> None:
         self.file = file
         self.offset = 0
+        self.steps = 0
         self._write()
 
     def wrapper(self) -> list[str]:
@@ -153,6 +155,7 @@ class Clock:
     def set(self, client: Client, offset: int) -> None:
         """Sets the clock so far ahead of the real time, and waits until the log time of each group has followed."""
         self.offset = offset
+        self.steps += 1
         self._write()
         until(lambda: self._is_followed(client))
 
@@ -163,14 +166,18 @@ class Clock:
 
     def _is_followed(self, client: Client) -> bool:
         time.sleep(CLOCK_POLL_PAUSE)  # Each question adds an entry to the log.
-        groups = range(1, client.group_count() + 1)
-        times = [log_time(client.in_group(group)) for group in groups]
+        times = [log_time(client, queue) for queue in queue_of_each_group(client.group_count())]
         return all(abs(seconds - self.now().timestamp()) < CLOCK_TOLERANCE for seconds in times)
 
 
-def log_time(group: Client) -> float:
-    """Reads the log time of a group from the reply to a purge that deletes nothing."""
-    reply: wire.PurgeReply = group.call(wire.PurgeRequest(older_than_ms=OLDER_THAN_ANY_JOB_MS))
+def queue_of_each_group(group_count: int) -> list[str]:
+    names = [f"probe-{number}" for number in range(100)]
+    return list({min(groups.of_queues([name], group_count)): name for name in names}.values())
+
+
+def log_time(client: Client, queue: str) -> float:
+    """Reads the log time of a queue's group from the reply to a purge that deletes nothing."""
+    reply: wire.PurgeReply = client.call(wire.PurgeRequest(queue=queue, older_than_ms=OLDER_THAN_ANY_JOB_MS))
     return (reply.before_ms + OLDER_THAN_ANY_JOB_MS) / 1000
 
 
@@ -310,7 +317,7 @@ def pass_results(client: Client, parents: str, children: str) -> None:
 
 
 def fail_parents(client: Client, parents: str, children: str) -> None:
-    parent = submit(client, queue=parents)
+    parent = submit(client, queue=parents, priority=0)  # After its retry, it must come before its children.
     policies = ["cancel", "run", "only"]
     plain, anyway, only = [submit(client, queue=children, after={"job": parent, "if_failed": it}) for it in policies]
     grandchild = submit(client, queue=parents, after=plain)
@@ -408,6 +415,9 @@ def fill_queue(cluster: Cluster, client: Client) -> None:
     submit(client, queue="full", delay=DAY)
     submit(client, queue="full", suspended=True)
     submit(client, queue="full", events="never")
+    # The leader lets a bulk into the log while there is room for one job, so here `apply` refuses it.
+    with refusal():
+        client.submit_bulk("later", ["x"] * 2, queue="full")
     submit(client, queue="full")
     assert cluster.call("submit", "later", "x", "--queue", "full", "--node", "n1").returncode != 0
     retry(client, failed)
@@ -449,7 +459,7 @@ def remove_users(cluster: Cluster) -> None:
 
 def begin_waits(client: Client, clock: Clock) -> None:
     """Begins each kind of wait that a step of the clock may move."""
-    queue = f"clock-{clock.offset}"
+    queue = f"clock-{clock.steps}"
     fail(client, submit(client, queue=queue, retry_delay=2 * HOUR), is_final=False)
     submit(client, queue=queue, delay=2 * HOUR)
     submit(client, queue=queue, run_at=clock.now() + timedelta(hours=2))
@@ -503,11 +513,11 @@ def outlast_retention(cluster: Cluster, client: Client, clock: Clock) -> None:
     child = fail(client, submit(client, queue="brief", after=parent))
     failed, _, cancelled, dependent = end_jobs_badly(client, "brief")
     forgotten, *_ = end_jobs_badly(client, "forgetful")
-    clock.set(client, 2 * DAY)
-    until(lambda: is_deleted(client, parent) and is_deleted(client, cancelled))
-    complete(client, retry(client, child))
+    # A job that is written together with a step counts as finished after it. A backup waits for that write.
+    cluster.run("backup", cluster.folder.with_name("backup"))
     clock.set(client, 40 * DAY)
-    until(lambda: is_deleted(client, forgotten))
+    until(lambda: all(is_deleted(client, job) for job in [parent, cancelled, forgotten]), RETENTION_TIMEOUT)
+    complete(client, retry(client, child))
     complete(client, retry(client, failed, dependents=True))
     complete(client, dependent)
 
@@ -543,17 +553,18 @@ def read_commands(log: Path, group: int, last: int) -> list[bytes]:
     return [payload if kind == COMMAND_KIND else b"" for kind, payload in rows]
 
 
-def record(programs: Path, release: Path, name: str, groups: int) -> None:
+def record(programs: Path, release: Path, name: str, group_count: int) -> None:
     with tempfile.TemporaryDirectory() as work, Cluster(Path(work, "cluster"), programs) as cluster:
         clock = Clock(Path(work, "clock"))
         cluster.wrapper = clock.wrapper()
         handlers = Path(work, "handlers.toml")
         handlers.write_text(HANDLERS + HANDLERS.replace("later", "other"))
-        cluster.up("--nodes", "1", "--groups", str(groups), "--tls", "--handlers", handlers)
+        cluster.up("--nodes", "1", "--groups", str(group_count), "--tls", "--handlers", handlers)
         admin = cluster.credentials()
         with Client(cluster.addresses(), ca=admin["ca"], cert=admin["cert"], key=admin["key"]) as client:
             exercise(cluster, client, clock)
-        reports = {group: cluster.json("status", "--group", str(group))["nodes"][0] for group in range(1, groups + 1)}
+        numbers = range(1, group_count + 1)
+        reports = {group: cluster.json("status", "--group", str(group))["nodes"][0] for group in numbers}
         kill(cluster)
         for group, report in reports.items():
             commands = read_commands(cluster.folder / "n1/log.db", group, report["applied"])
