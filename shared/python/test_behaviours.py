@@ -6,9 +6,8 @@ from http.client import HTTPConnection
 from urllib.parse import urlencode
 
 import pytest
-from grpc import StatusCode
 from local_cluster import ROOT
-from raftdeck import Client, Refused, wire
+from raftdeck import Client, Refused, StatusCode, wire
 
 
 def state_of(message):

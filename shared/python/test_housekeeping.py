@@ -2,15 +2,14 @@
 
 from unittest.mock import MagicMock
 
-from grpc import StatusCode as Code
-from raftdeck import Refused
+from raftdeck import Refused, StatusCode
 from raftdeck.celery import housekeeping
 
 
 def test_a_forbidden_queue_warns_once_and_hides_no_earlier_tasks_of_another(caplog, monkeypatch):
     def jobs(*_states, queue, **_options):
         if queue == "forbidden":
-            raise Refused(code=Code.PERMISSION_DENIED, message="may not use the queue")
+            raise Refused(code=StatusCode.PERMISSION_DENIED, message="may not use the queue")
         return ["a job"]
 
     monkeypatch.setattr(housekeeping, "REVOKES_EVERY", 0)

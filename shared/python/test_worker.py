@@ -18,9 +18,7 @@ from queue import SimpleQueue
 from threading import Event
 from typing import Any
 
-from grpc import StatusCode as Code
-
-from raftdeck import Client, Discard, Interrupted, Job, NotDone, Refused, Snooze, Unknown, Worker, wire
+from raftdeck import Client, Discard, Interrupted, Job, NotDone, Refused, Snooze, StatusCode, Unknown, Worker, wire
 from raftdeck.worker import Handler
 
 HERE = Path(__file__).resolve().parent
@@ -246,7 +244,7 @@ class WorkerTest(unittest.TestCase):
         self.assertIn("stale lease", reasons.get(timeout=WITHIN))
         with self.assertRaises(Refused) as refusal:
             self.client.call(wire.ReportRequest(lease={"job": terminated, "token": 1}, progress={"log": ["late"]}))
-        self.assertEqual(refusal.exception.code, Code.NOT_FOUND)
+        self.assertEqual(refusal.exception.code, StatusCode.NOT_FOUND)
 
     def test_a_worker_without_a_cluster_interrupts_the_handler_when_the_lease_ends(self) -> None:
         def handler(job: Job) -> None:
@@ -312,7 +310,7 @@ class ClientTest(unittest.TestCase):
             self.assertEqual(client.wait(job.id, WITHIN).result, b"hello")
         with Client(nodes.addresses(), ca=ca, token="wrong") as client, self.assertRaises(Refused) as refusal:
             client.get(job.id)
-        self.assertEqual(refusal.exception.code, Code.UNAUTHENTICATED)
+        self.assertEqual(refusal.exception.code, StatusCode.UNAUTHENTICATED)
 
     def test_the_error_says_whether_a_request_may_have_been_done(self) -> None:
         request = wire.SubmitRequest(job=wire.NewJob(handler="echo"))

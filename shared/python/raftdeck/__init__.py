@@ -6,6 +6,7 @@ The names in `__all__` and in `raftdeck.testing` are public. All other modules a
 from . import jobs_pb2 as wire
 from .async_client import AsyncClient
 from .client import Client, quote
+from .codes import StatusCode
 from .errors import Error, JobFailed, NoResult, NotDone, Refused, Unknown
 from .job import Discard, Interrupted, Job, Parent, Retry, Snooze, current_job
 from .lock import Lock, LockLost
@@ -16,6 +17,6 @@ from .worker import Worker
 
 __all__ = [
     "AsyncClient", "Call", "Client", "Discard", "Error", "Interrupted", "Job", "JobFailed", "JobOptions", "JobState",
-    "Lock", "LockLost", "NoResult", "NotDone", "Parent", "Refused", "Retry", "Snooze", "Task", "TaskJob", "Unknown",
-    "Worker", "current_job", "quote", "wire",
+    "Lock", "LockLost", "NoResult", "NotDone", "Parent", "Refused", "Retry", "Snooze", "StatusCode", "Task", "TaskJob",
+    "Unknown", "Worker", "current_job", "quote", "wire",
 ]  # fmt: skip

@@ -18,11 +18,11 @@ from pathlib import Path
 from typing import Any, NamedTuple, cast
 
 from google.protobuf.message import Message
-from grpc import StatusCode as Code
 from typing_extensions import Self
 
 from . import clock, credentials, groups, keys_pb2, redirects
 from . import jobs_pb2 as wire
+from .codes import StatusCode as Code
 from .errors import Error, NotDone, Refused, Unknown
 from .forks import PerProcess
 from .plain_grpc import Failed, NotSent

@@ -6,12 +6,12 @@ from collections.abc import Iterable, Sequence
 from datetime import datetime, timezone
 from typing import Any
 
-from grpc import StatusCode as Code
 from typing_extensions import Unpack
 
 from . import clock
 from . import jobs_pb2 as wire
 from .caller import Caller
+from .codes import StatusCode as Code
 from .errors import NotDone, Refused, Unknown
 from .forks import PerProcess
 from .lock import Lock

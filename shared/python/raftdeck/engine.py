@@ -20,11 +20,10 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from functools import partial
 
-from grpc import StatusCode as Code
-
 from . import clock, groups, leases
 from . import jobs_pb2 as wire
 from .client import Client
+from .codes import StatusCode as Code
 from .errors import Error, Refused
 from .isolation import Isolation
 from .keeper import IfStuck, Keeper

@@ -14,11 +14,10 @@ from datetime import datetime, timezone
 from types import AsyncGeneratorType, GeneratorType
 from typing import Any, cast
 
-from grpc import StatusCode as Code
-
 from . import clock
 from . import jobs_pb2 as wire
 from .client import Client
+from .codes import StatusCode as Code
 from .errors import NoResult, NotDone, Refused, Unknown
 from .leases import ERROR_BYTES_MAX, RELEASED, End, Outcome, error_text, logged, logger
 from .results import JobState

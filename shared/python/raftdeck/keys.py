@@ -5,10 +5,10 @@ from contextlib import suppress
 from typing import Any
 
 from google.protobuf.message import Message
-from grpc import StatusCode as Code
 
 from . import keys_pb2 as pb
 from .caller import TIMEOUT, Caller, perform
+from .codes import StatusCode as Code
 from .errors import NotDone, Refused, Unknown
 from .search import WHO_LEADS
 from .steps import Steps, run

@@ -11,11 +11,11 @@ from enum import Enum, IntEnum, auto
 from typing import NamedTuple
 
 from google.protobuf.message import Message
-from grpc import StatusCode as Code
 
 from . import clock, groups
 from . import jobs_pb2 as wire
 from .caller import TIMEOUT, Caller
+from .codes import StatusCode as Code
 from .errors import Error, Refused
 from .values import cut
 

@@ -11,13 +11,13 @@ import secrets
 import threading
 from contextlib import suppress
 
-from grpc import StatusCode as Code
 from typing_extensions import Self
 
 from . import clock, keys
 from . import jobs_pb2 as wire
 from . import keys_pb2 as pb
 from .caller import PAUSE, Caller
+from .codes import StatusCode as Code
 from .errors import Error, Refused
 from .steps import Steps, run, run_async, sleep
 from .values import Duration, process_name, to_seconds

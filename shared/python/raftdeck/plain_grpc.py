@@ -7,13 +7,14 @@ from typing import Any
 from urllib.parse import unquote
 
 from google.protobuf.message import DecodeError
-from grpc import StatusCode as Code
 from h2 import events
 from h2.config import H2Configuration
 from h2.connection import H2Connection
 from h2.errors import ErrorCodes
 from h2.exceptions import H2Error
 from h2.settings import SettingCodes
+
+from .codes import StatusCode as Code
 
 CODES = {str(code.value[0]): code for code in Code}
 

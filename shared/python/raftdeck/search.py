@@ -11,9 +11,9 @@ This state belongs to the client, so it survives a cancelled call.
 import math
 
 from google.protobuf.empty_pb2 import Empty
-from grpc import StatusCode as Code
 
 from . import clock
+from .codes import StatusCode as Code
 from .plain_grpc import Failed, NotSent
 from .pool import Pool
 from .steps import Steps, sleep

@@ -3,9 +3,9 @@
 from typing import cast
 
 from google.protobuf.message import Message
-from grpc import StatusCode as Code
 
 from . import jobs_pb2 as wire
+from .codes import StatusCode as Code
 from .plain_grpc import CODES, Channel, Exchange, Failed, NotSent, Rpc
 
 # The requests that can use the stream, and their field names in `Call` and `Answer`.

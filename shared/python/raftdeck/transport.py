@@ -9,10 +9,10 @@ from typing import Any, NamedTuple
 
 from google.protobuf.empty_pb2 import Empty
 from google.protobuf.message import Message
-from grpc import StatusCode as Code
 
 from . import clock, keys_pb2
 from . import jobs_pb2 as wire
+from .codes import StatusCode as Code
 from .connection import Connection, news
 from .credentials import Token
 from .plain_grpc import Exchange, Failed, Headers, NotSent, Rpc

@@ -17,12 +17,12 @@ from contextvars import copy_context
 from functools import partial
 from typing import Any, TypeVar, cast
 
-from grpc import StatusCode as Code
 from typing_extensions import Unpack
 
 from . import clock, django_db, redirects
 from . import jobs_pb2 as wire
 from .client import Client
+from .codes import StatusCode as Code
 from .engine import STOP_TIMEOUT, Engine, Order, Profile
 from .errors import Error, Refused
 from .forks import on_signals

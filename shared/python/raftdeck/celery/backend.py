@@ -19,11 +19,11 @@ from celery.canvas import maybe_signature
 from celery.exceptions import ChordError
 from celery.exceptions import TimeoutError as ResultTimeout
 from celery.result import GroupResult
-from grpc import StatusCode as Code
 from kombu.exceptions import EncodeError
 
 from .. import clock, keys
 from .. import keys_pb2 as pb
+from ..codes import StatusCode as Code
 from ..errors import NotDone, Refused, Unknown
 from ..leases import logger
 from ..steps import time_left

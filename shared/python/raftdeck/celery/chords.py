@@ -13,10 +13,9 @@ from contextlib import suppress
 from functools import lru_cache
 from typing import NamedTuple
 
-from grpc import StatusCode as Code
-
 from .. import clock, keys
 from .. import keys_pb2 as pb
+from ..codes import StatusCode as Code
 from ..errors import Refused
 from ..steps import run
 from .store import DAY, KEPT_LONG, NOTICE, Store, lease_of, value_of
