@@ -5,8 +5,13 @@
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
+/// `config/package/build-programs` sets the variable for the build that uses the profile. Only this crate reads it, so
+/// the libraries are exactly those that recorded the profile.
+const OPTIMIZATION: &str = if option_env!("RAFTDECK_PROFILE_GUIDED").is_some() { "profile-guided" } else { "" };
+
 fn main() {
     let commit = git_version::git_version!(args = ["--always", "--dirty", "--exclude=*"], fallback = "");
-    raftdeck_shared::version::set_commit(commit);
+    let build: Vec<&str> = [commit, OPTIMIZATION].into_iter().filter(|part| !part.is_empty()).collect();
+    raftdeck_shared::version::set_commit(&build.join(", "));
     raftdeck_node::process::cli::main();
 }
