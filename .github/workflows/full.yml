@@ -17,10 +17,10 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      # The next job is `install`.
+      # The next job is `packages`.
       - id: list
         run: |
-          steps=$(.ci/run --list release search | jq --raw-input --null-input --compact-output '[inputs] - ["install"]')
+          steps=$(.ci/run --list release search | jq --raw-input --null-input --compact-output '[inputs] - ["packages"]')
           echo "steps=$steps" >>"$GITHUB_OUTPUT"
 
   build:
@@ -33,7 +33,7 @@ jobs:
         with:
           persist-credentials: false
       - uses: ./.github/actions/tools
-      - run: .ci/run install && tar -cf binaries.tar -C target/ci bin
+      - run: .ci/run packages && tar -cf binaries.tar -C target/ci bin
       - uses: actions/upload-artifact@v5
         with:
           name: binaries
