@@ -17,7 +17,7 @@ jobs:
     container:
       image: rust:bookworm
       options: --init
-    timeout-minutes: 120
+    timeout-minutes: 180
     steps:
       - uses: actions/checkout@v5
         with:
@@ -47,3 +47,25 @@ jobs:
         with:
           name: raftdeck-${{ github.ref_name }}
       - run: apt-get update -qq && apt-get install -y ./raftdeck_*.deb && raftdeck demo --seconds 5 --json
+
+  publish:
+    needs: install
+    runs-on: ubuntu-24.04
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/download-artifact@v5
+        with:
+          name: raftdeck-${{ github.ref_name }}
+          path: packages
+      # The release already exists if its author made the tag on GitHub's page for releases.
+      - name: Attach the packages to the release
+        env:
+          GH_TOKEN: ${{ github.token }}
+          GH_REPO: ${{ github.repository }}
+        run: |
+          if gh release view "$GITHUB_REF_NAME" >/dev/null 2>&1; then
+            gh release upload "$GITHUB_REF_NAME" packages/* --clobber
+          else
+            gh release create "$GITHUB_REF_NAME" packages/* --verify-tag --title "Raftdeck ${GITHUB_REF_NAME#v}" --notes "See CHANGELOG.md."
+          fi
