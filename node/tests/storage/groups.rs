@@ -91,7 +91,7 @@ fn a_log_of_format_2_is_continued_at_its_end() {
     drop(node);
 
     let mut node = open(&home);
-    assert_eq!(number(&node.log, "select format from identity"), 7);
+    assert_eq!(number(&node.log, "select format from identity"), 8);
     append(&mut node, 1, write(2, entries(4..=7, 2), 4));
     append(&mut node, 0, write(1, entries(6..=6, 1), 6));
     assert_eq!(number(&node.log, "select place from entries order by key desc limit 1"), (1 << 48) + 6);

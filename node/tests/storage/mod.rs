@@ -187,19 +187,19 @@ fn a_directory_of_another_node_is_refused_and_not_changed() {
     let error = home.open_as(2).unwrap_err().to_string();
     assert_eq!(error, "this data directory belongs to node n1 of cluster test, not to node n2 of cluster test");
     let log = Connection::open(home.data().join("log.db")).unwrap();
-    log.execute("update identity set format = 8", []).unwrap();
+    log.execute("update identity set format = 9", []).unwrap();
     drop(log);
     // A newer release would write a matching checksum, so this is corruption and is repaired.
     assert_eq!(home.copy().open().found.entries, entries(1..=3, 3));
     let log = Connection::open(home.data().join("log.db")).unwrap();
     let id = fs::read_to_string(home.0.path().join("n1.id")).unwrap();
-    let crc = crc32fast::hash(format!("8 test n1 {} false ", id.trim()).as_bytes());
+    let crc = crc32fast::hash(format!("9 test n1 {} false ", id.trim()).as_bytes());
     log.execute("update identity set crc = ?", [crc]).unwrap();
     drop(log);
     let error = home.open_as(1).unwrap_err().to_string();
     assert_eq!(
         error,
-        "log.db has format 8, this program reads formats up to 7; a newer release has used it: run that release"
+        "log.db has format 9, this program reads formats up to 8; a newer release has used it: run that release"
     );
 }
 

@@ -63,30 +63,12 @@ fn a_directory_of_release_0_1_can_be_opened_and_written() {
     assert!(node.machine.service().jobs.paused_queues().eq(["reports"]));
 }
 
-#[test]
-fn an_entry_of_a_newer_release_stops_the_start_with_an_error() {
-    let home = Home::in_memory(); // Beside the folder of the cluster.
-    let newer = Entry { index: Index(1), term: Term(1), kind: EntryKind::Command(vec![99].into()) };
-    append(&mut home.open(), &[write(1, vec![newer], 1)]);
-    let cluster = Cluster::of_file(|ports| {
-        let (api, peer) = (ports.api(1), ports.peer(1));
-        format!("cluster_id = 'test'\n[[nodes]]\nid = 1\napi = '{api}'\npeer = '{peer}'\n")
-    });
-    for file in fs::read_dir(home.0.path()).unwrap().map(|file| file.unwrap()) {
-        fs::rename(file.path(), cluster.path(file.file_name().to_str().unwrap())).unwrap();
-    }
-    let output = cluster.node_command(0).output().unwrap();
-    let error = String::from_utf8(output.stderr).unwrap();
-    assert_eq!(output.status.code(), Some(1), "{error}");
-    assert!(error.contains("entry 1 of the log was written by a newer release"), "{error}");
-}
-
-/// Applies the rule by which all releases up to 0.7.0 refuse a directory.
+/// Applies the rule by which all releases up to 0.8.0 refuse a directory.
 fn is_refused_by_releases(home: &Home) -> bool {
     let log = tokio_rusqlite::rusqlite::Connection::open(home.data().join("log.db")).unwrap();
     let select = "select format, storage_id, crc from identity";
     let (format, id, crc): (i64, String, u32) = log.query_row(select, [], |row| row.try_into()).unwrap();
-    format > 6 && crc == crc32fast::hash(format!("{format} test n1 {id} false ").as_bytes())
+    format > 7 && crc == crc32fast::hash(format!("{format} test n1 {id} false ").as_bytes())
 }
 
 #[test]

@@ -15,7 +15,7 @@ pub struct LogFormat(pub u32);
 
 impl LogFormat {
     /// The newest format that this release reads.
-    pub const NEWEST: LogFormat = LogFormat(9);
+    pub const NEWEST: LogFormat = LogFormat(10);
 
     /// The format that every node of a cluster reads. A node refuses a peer that does not.
     pub const FLOOR: LogFormat = LogFormat(8);

@@ -30,7 +30,7 @@ use crate::storage::{
 /// refuses a higher format before it changes any file. Otherwise it would mistake newer records for corrupt ones.
 ///
 /// Each release has its own number. Formats 2 and 3 only said whether the entries have the column `place`.
-pub(crate) const FORMAT: i64 = 7;
+pub(crate) const FORMAT: i64 = 8;
 
 /// Maximum number of attempts to scan past damage in a file.
 const SCANS_MAX: usize = 150;
@@ -596,6 +596,6 @@ mod tests {
     #[test]
     fn each_release_has_its_own_format() {
         let release = concat!(env!("CARGO_PKG_VERSION_MAJOR"), ".", env!("CARGO_PKG_VERSION_MINOR"));
-        assert_eq!((release, super::FORMAT), ("0.8", 7), "raise FORMAT, so that the last release refuses the new data");
+        assert_eq!((release, super::FORMAT), ("0.9", 8), "raise FORMAT, so that the last release refuses the new data");
     }
 }
