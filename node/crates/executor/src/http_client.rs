@@ -92,7 +92,7 @@ impl HttpClient {
 /// not apply to localhost or to hosts in `NO_PROXY`.
 fn find_proxy(url: &Uri, configured: Option<&str>, environment: &Matcher, no_proxy: &str) -> Option<Intercept> {
     if let Some(configured) = configured {
-        return Matcher::builder().all(configured.to_owned()).build().intercept(url);
+        return Matcher::builder().all(configured.to_owned()).build_lossy().intercept(url);
     }
     let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
     if host.eq_ignore_ascii_case("localhost") || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback()) {
@@ -209,7 +209,7 @@ mod tests {
     fn a_star_in_no_proxy_covers_ip_addresses() {
         let url = Uri::from_static("http://192.0.2.1/");
         for (no_proxy, is_used) in [("*", false), ("a.test, *", false), ("*.test", true)] {
-            let environment = Matcher::builder().all("http://127.0.0.1:1").no(no_proxy).build();
+            let environment = Matcher::builder().all("http://127.0.0.1:1").no(no_proxy).build_lossy();
             assert_eq!(find_proxy(&url, None, &environment, no_proxy).is_some(), is_used, "{no_proxy}");
         }
     }
@@ -218,7 +218,7 @@ mod tests {
     fn a_proxy_of_the_environment_is_used_only_if_it_speaks_http() {
         let url = Uri::from_static("http://jobs.test/");
         for (scheme, is_used) in [("http", true), ("socks5", false), ("socks5h", false), ("https", false)] {
-            let environment = Matcher::builder().all(format!("{scheme}://127.0.0.1:1")).build();
+            let environment = Matcher::builder().all(format!("{scheme}://127.0.0.1:1")).build_lossy();
             assert_eq!(find_proxy(&url, None, &environment, "").is_some(), is_used, "{scheme}");
         }
     }

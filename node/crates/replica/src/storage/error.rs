@@ -132,7 +132,7 @@ fn indicates_corruption(error: &rusqlite::Error) -> bool {
     match failure.code {
         Code::DatabaseBusy | Code::DatabaseLocked => false,
         // A short read means that the file is truncated. All other I/O errors are failures of the disk.
-        Code::SystemIoFailure => failure.extended_code == ffi::SQLITE_IOERR_SHORT_READ,
+        Code::SystemIoFailure => failure.extended_code.get() == ffi::SQLITE_IOERR_SHORT_READ,
         Code::DiskFull
         | Code::CannotOpen
         | Code::PermissionDenied

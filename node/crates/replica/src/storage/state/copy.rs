@@ -6,7 +6,7 @@
 use raftdeck_jobs::{JobId, JobState, limits::PAYLOAD_ROW_BYTES_MIN};
 use tokio_rusqlite::{
     params,
-    rusqlite::{self, Connection, types::ToSqlOutput},
+    rusqlite::{self, Connection},
 };
 
 use super::{schema, store::lacks_finished_jobs};
@@ -118,7 +118,7 @@ impl<'a> Copying<'a> {
                     let value = row.get_ref(column)?;
                     // Count a fixed cost per column, so that we also pause regularly among small rows.
                     bytes += 100 + value.as_bytes().map_or(0, <[u8]>::len);
-                    insert.raw_bind_parameter(column + 1, ToSqlOutput::Borrowed(value))?;
+                    insert.raw_bind_parameter(column + 1, value)?;
                 }
                 insert.raw_execute()?;
                 count += 1;

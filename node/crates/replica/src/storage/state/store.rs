@@ -23,7 +23,7 @@ use raftdeck_users::audit::{self, Trail};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio_rusqlite::{
     params,
-    rusqlite::{self, Connection, OptionalExtension as _, config::DbConfig},
+    rusqlite::{self, Connection, OptionalExtension as _, config::DbConfig, types::ValueRef},
 };
 use tracing::warn;
 
@@ -582,9 +582,9 @@ fn write_table(tx: &Transaction<'_>, changes: &TableChanges) -> rusqlite::Result
     Ok(())
 }
 
-fn sql_key(key: &Key) -> rusqlite::types::ToSqlOutput<'_> {
+fn sql_key(key: &Key) -> ValueRef<'_> {
     match key {
-        Key::Number(number) => number.cast_signed().into(),
+        Key::Number(number) => ValueRef::Integer(number.cast_signed()),
         Key::Text(text) => text.as_str().into(),
     }
 }
