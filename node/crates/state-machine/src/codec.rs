@@ -28,44 +28,6 @@ pub enum DecodeError {
     Altered(String),
 }
 
-/// Writes a value at the start of a buffer, and returns its length.
-fn write(value: &impl Serialize, bytes: &mut [u8]) -> postcard::Result<usize> {
-    postcard::serialize_with_flavor(value, Buffer { bytes, length: 0 })
-}
-
-/// Like postcard's slice writer, but faster: postcard calls `memmove` for every number, though most are one byte.
-struct Buffer<'a> {
-    bytes: &'a mut [u8],
-    length: usize,
-}
-
-impl Flavor for Buffer<'_> {
-    type Output = usize;
-
-    #[inline]
-    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
-        *self.bytes.get_mut(self.length).ok_or(postcard::Error::SerializeBufferFull)? = byte;
-        self.length += 1;
-        Ok(())
-    }
-
-    #[inline]
-    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
-        // An encoded number has at most 10 bytes. Copying so few one by one is faster than calling `memmove`.
-        if bytes.len() <= 10 {
-            return bytes.iter().try_for_each(|byte| self.try_push(*byte));
-        }
-        let target = self.bytes.get_mut(self.length..self.length + bytes.len());
-        target.ok_or(postcard::Error::SerializeBufferFull)?.copy_from_slice(bytes);
-        self.length += bytes.len();
-        Ok(())
-    }
-
-    fn finalize(self) -> postcard::Result<usize> {
-        Ok(self.length)
-    }
-}
-
 /// Encodes a value. `size_hint_bytes` is its expected size.
 pub fn encode(value: &impl Serialize, size_hint_bytes: usize) -> Vec<u8> {
     encode_with_capacity(FORMAT_VERSION, value, size_hint_bytes)
@@ -79,33 +41,8 @@ pub(crate) fn encode_as(version: u8, value: &impl Serialize) -> Vec<u8> {
 fn encode_with_capacity(version: u8, value: &impl Serialize, capacity: usize) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(1 + capacity);
     bytes.push(version);
-    postcard::serialize_with_flavor(value, Appending(bytes)).expect("plain values always have an encoding")
-}
-
-/// Appends to a vector, which avoids zeroing a buffer first.
-struct Appending(Vec<u8>);
-
-impl Flavor for Appending {
-    type Output = Vec<u8>;
-
-    #[inline]
-    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
-        self.0.push(byte);
-        Ok(())
-    }
-
-    #[inline]
-    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
-        match bytes {
-            [byte] => self.0.push(*byte),
-            _ => self.0.extend_from_slice(bytes),
-        }
-        Ok(())
-    }
-
-    fn finalize(self) -> postcard::Result<Vec<u8>> {
-        Ok(self.0)
-    }
+    postcard::to_extend(value, &mut bytes).expect("plain values always have an encoding");
+    bytes
 }
 
 /// Decodes a value that [`encode`] wrote.
@@ -139,7 +76,7 @@ const SCRATCH_BYTES: usize = 1024;
 pub fn digest(value: &impl Serialize) -> u64 {
     let mut bytes = [0; SCRATCH_BYTES];
     bytes[0] = FORMAT_VERSION;
-    match write(value, &mut bytes[1..]) {
+    match postcard::to_slice(value, &mut bytes[1..]).map(|written| written.len()) {
         Ok(length) => xxh3_64(&bytes[..=length]),
         Err(_) => postcard::serialize_with_flavor(&(FORMAT_VERSION, value), Hashing(Xxh3Default::new()))
             .expect("plain values always have an encoding"),
@@ -151,17 +88,19 @@ struct Hashing(Xxh3Default);
 
 impl Flavor for Hashing {
     type Output = u64;
+    type PushError = Infallible;
+    type FinalizeError = Infallible;
 
-    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+    fn try_push(&mut self, byte: u8) -> Result<(), Infallible> {
         self.try_extend(&[byte])
     }
 
-    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
+    fn try_extend(&mut self, bytes: &[u8]) -> Result<(), Infallible> {
         self.0.update(bytes);
         Ok(())
     }
 
-    fn finalize(self) -> postcard::Result<u64> {
+    fn finalize(self) -> Result<u64, Infallible> {
         Ok(self.0.digest())
     }
 }
@@ -169,16 +108,15 @@ impl Flavor for Hashing {
 /// Encodes the record of a table row, without a version: the table implies it.
 pub fn encode_record(value: &impl Serialize) -> Vec<u8> {
     let mut bytes = [0; SCRATCH_BYTES];
-    match write(value, &mut bytes) {
-        Ok(length) => bytes[..length].to_vec(),
-        Err(_) => postcard::to_allocvec(value).expect("plain values always have an encoding"),
+    match postcard::to_slice(value, &mut bytes) {
+        Ok(written) => written.to_vec(),
+        Err(_) => postcard::to_vec(value).expect("plain values always have an encoding"),
     }
 }
 
 /// Returns the length that [`encode_record`] would produce.
 pub(crate) fn record_bytes(value: &impl Serialize) -> usize {
-    postcard::serialize_with_flavor(value, postcard::ser_flavors::Size::default())
-        .expect("plain values always have an encoding")
+    postcard::serialized_size(value).expect("plain values always have an encoding")
 }
 
 #[cfg(test)]

@@ -59,12 +59,12 @@ impl RawEntry<'_> {
 }
 
 pub(super) fn membership_bytes(membership: &Membership) -> Vec<u8> {
-    postcard::to_allocvec(membership).expect("a membership can be written as bytes")
+    postcard::to_vec(membership).expect("a membership can be written as bytes")
 }
 
 /// Decodes a membership; `None` if the bytes are malformed.
 pub(super) fn membership_from(bytes: &[u8]) -> Option<Membership> {
-    postcard::take_from_bytes(bytes).ok().and_then(|(membership, rest)| rest.is_empty().then_some(membership))
+    postcard::from_bytes_exact(bytes).ok()
 }
 
 impl Chain {

@@ -74,5 +74,5 @@ impl ReplayedEntry {
 }
 
 fn add(checksum: &mut Hasher, value: &impl Serialize) {
-    checksum.update(&postcard::to_stdvec(value).unwrap());
+    checksum.update(&postcard::to_vec(value).unwrap());
 }

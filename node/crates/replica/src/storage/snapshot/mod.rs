@@ -60,7 +60,7 @@ impl From<&SnapshotMeta> for IncomingDescriptor {
 
 impl IncomingDescriptor {
     fn to_bytes(&self) -> Vec<u8> {
-        let body = postcard::to_allocvec(self).expect("three numbers can be written as bytes");
+        let body = postcard::to_vec(self).expect("three numbers can be written as bytes");
         [&crc32fast::hash(&body).to_le_bytes()[..], &body].concat()
     }
 }
