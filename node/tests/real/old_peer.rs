@@ -11,7 +11,7 @@ use raftdeck_test_support::{
 };
 use tonic::{Code, Status};
 
-const REFUSAL: &str = "n2 reads log formats up to 7, but n1 needs 8; upgrade all older nodes to 0.7.0 first, or stop \
+const REFUSAL: &str = "n2 reads log formats up to 8, but n1 needs 9; upgrade all older nodes to 0.8.0 first, or stop \
                        all nodes and start them with the new release";
 
 /// Greets n1 in the name of n2, which reads formats up to `log_format`.
@@ -38,7 +38,7 @@ fn older_release(status: &NodeStatus) -> Option<(u64, &str)> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_peer_of_format_7_is_refused_with_both_ways_forward_and_one_warning() {
+async fn a_peer_of_format_8_is_refused_with_both_ways_forward_and_one_warning() {
     let mut cluster = Cluster::of_file(|ports| {
         let nodes = Vec::from_iter((1..=3).map(|id| ports.node(id)));
         ClusterFile { cluster_id: "test".into(), nodes, ..ClusterFile::default() }.to_toml()
@@ -49,11 +49,11 @@ async fn a_peer_of_format_7_is_refused_with_both_ways_forward_and_one_warning() 
     cluster.kill(1);
 
     for _ in 0..20 {
-        let refusal = greet(&cluster, &storage_id, 7).await.unwrap_err();
+        let refusal = greet(&cluster, &storage_id, 8).await.unwrap_err();
         assert_eq!((refusal.code(), refusal.message()), (Code::Unavailable, REFUSAL));
     }
     wait_for("the problem", TIMEOUT, async || {
-        greet(&cluster, &storage_id, 7).await.unwrap_err();
+        greet(&cluster, &storage_id, 8).await.unwrap_err();
         wanted(cluster.status(0).await?, |status| older_release(status) == Some((2, REFUSAL)))
     })
     .await;
@@ -61,7 +61,7 @@ async fn a_peer_of_format_7_is_refused_with_both_ways_forward_and_one_warning() 
     let log = wait_for("the warning", TIMEOUT, async || wanted(cluster.log_of(0), |log| log.contains(&warning))).await;
     assert_eq!(log.matches(&warning).count(), 1, "{log}");
 
-    greet(&cluster, &storage_id, 8).await.unwrap();
+    greet(&cluster, &storage_id, 9).await.unwrap();
     cluster.spawn(1);
     cluster.wait_until_equal().await;
 }

@@ -281,7 +281,6 @@ mod tests {
         assert_eq!(agreed(&[&week, &unset]), None);
         assert_eq!(agreed(&[&week, &month]), Some(30));
         assert_eq!(agreed(&[&week, &week, &unset]), Some(7));
-        assert!(!unset.to_toml().contains("failed"), "release 0.7.0 must be able to read the default settings");
     }
 
     proptest! {

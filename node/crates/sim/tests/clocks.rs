@@ -150,9 +150,8 @@ fn a_step_while_all_nodes_are_down_ends_only_delays() {
 }
 
 /// Returns a cluster whose clocks are two days ahead, with a job for an hour later.
-fn cluster_in_the_future(format: LogFormat) -> Cluster {
+fn cluster_in_the_future() -> Cluster {
     let mut cluster = Cluster::new(Options::fault_free(3, 5)).unwrap();
-    cluster.ids().into_iter().for_each(|id| cluster.set_format(id, format.0));
     cluster.step_clocks(DAYS_MS);
     cluster.run_for(1_000_000).unwrap();
     cluster.request(cluster.leader().unwrap(), Op::Submit(Submit::of(vec![delayed()]))).unwrap();
@@ -176,7 +175,7 @@ fn check_corrected(cluster: &Cluster, false_ms: u64) {
 #[test]
 fn log_time_goes_back_once_whenever_the_leader_crashes() {
     for crash_after_ms in (1_480..1_600).step_by(8).chain([0, 2_000]) {
-        let mut cluster = cluster_in_the_future(LogFormat::NEWEST);
+        let mut cluster = cluster_in_the_future();
         let false_ms = leading(&cluster).now_ms();
         cluster.correct_clocks();
         cluster.run_for(crash_after_ms * 1000).unwrap();
@@ -187,20 +186,8 @@ fn log_time_goes_back_once_whenever_the_leader_crashes() {
 }
 
 #[test]
-fn log_time_that_an_older_release_left_ahead_comes_right_after_the_upgrade() {
-    let mut cluster = cluster_in_the_future(LogFormat::FLOOR);
-    let false_ms = leading(&cluster).now_ms();
-    cluster.correct_clocks();
-    cluster.run_for(5_000_000).unwrap();
-    assert_eq!((leading(&cluster).format(), leading(&cluster).stamp_offset_ms()), (LogFormat::FLOOR, 0));
-    cluster.ids().into_iter().for_each(|id| cluster.set_format(id, LogFormat::NEWEST.0));
-    cluster.run_for(3_000_000).unwrap();
-    check_corrected(&cluster, false_ms);
-}
-
-#[test]
 fn a_minority_of_the_clocks_does_not_set_log_time_back() {
-    let mut cluster = cluster_in_the_future(LogFormat::NEWEST);
+    let mut cluster = cluster_in_the_future();
     let leader = cluster.leader().unwrap();
     cluster.crash(NodeId(leader.0 % 3 + 1));
     cluster.set_clock(leader, 100, 0);

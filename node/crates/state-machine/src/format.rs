@@ -18,7 +18,7 @@ impl LogFormat {
     pub const NEWEST: LogFormat = LogFormat(10);
 
     /// The format that every node of a cluster reads. A node refuses a peer that does not.
-    pub const FLOOR: LogFormat = LogFormat(8);
+    pub const FLOOR: LogFormat = LogFormat(9);
 
     #[must_use]
     pub fn has(self, feature: Feature) -> bool {

@@ -7,7 +7,7 @@ use raftdeck_state_machine::{At, Footprint as _, Persisted, Table, Tracked, tree
 use raftdeck_types::Role;
 use serde::{Deserialize, Serialize};
 
-use crate::{Certificate, CertificateKind, Certificates, Grant, TooManyNames};
+use crate::{Certificate, Certificates, Grant, TooManyNames};
 
 const USERS_MAX: usize = 1_000;
 
@@ -83,21 +83,6 @@ impl Change {
             Change::Set { role: grant.main_role(), queues: grant.queues }
         } else {
             Change::Grant(grant)
-        }
-    }
-
-    /// If a log before format 9 cannot hold this change, returns one to use instead, which gives no further rights.
-    pub fn older_form(&self) -> Option<Change> {
-        match *self {
-            Change::Retire => Some(Change::Disable),
-            Change::RecordCertificate(Certificate {
-                kind: CertificateKind::CeleryClient { role, issuer },
-                expires_ms,
-            }) => Some(Change::RecordCertificate(Certificate {
-                kind: CertificateKind::Client { role, issuer },
-                expires_ms,
-            })),
-            _ => None,
         }
     }
 }
@@ -320,6 +305,7 @@ impl Users {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::CertificateKind;
 
     fn apply(users: &mut Users, user: &str, change: Change, now_ms: u64) -> Reply {
         users.apply(&Op { user: user.into(), change }, At { index: 1, now_ms })

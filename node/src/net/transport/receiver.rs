@@ -191,7 +191,7 @@ impl Receiver {
     /// Reports a peer that only reads log formats below the floor. Returns the refusal, which the peer logs too.
     fn refuse_as_too_old(&self, peer: NodeId, format: u32) -> Status {
         let why = format!(
-            "{} reads log formats up to {format}, but {} needs {}; upgrade all older nodes to 0.7.0 first, or stop all \
+            "{} reads log formats up to {format}, but {} needs {}; upgrade all older nodes to 0.8.0 first, or stop all \
              nodes and start them with the new release",
             self.book.name_of(peer),
             self.book.name_of(self.me.node),

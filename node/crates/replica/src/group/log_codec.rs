@@ -4,7 +4,7 @@
 use std::fmt;
 
 use raftdeck_jobs::Logged;
-use raftdeck_state_machine::{Call, Feature, LogFormat, Operation as _};
+use raftdeck_state_machine::{Call, LogFormat, Operation as _};
 use raftdeck_users::audit::Note;
 use serde::{
     Deserialize, Deserializer, Serialize, Serializer,
@@ -36,19 +36,12 @@ const REWIND: u8 = 121;
 pub(super) fn format(call: &Call<GroupOp>) -> LogFormat {
     match &call.op {
         GroupOp::Upgrade(format) => *format,
-        GroupOp::Jobs(raftdeck_jobs::Op::Trim(trim))
-            if trim.expiries.iter().any(|expiry| expiry.queues.depends_on_failure()) =>
-        {
-            Feature::FailedRetention.since()
-        }
-        GroupOp::Jobs(raftdeck_jobs::Op::Ack(all)) if all.acks.iter().any(|ack| ack.lacks_result) => {
-            Feature::MissingResults.since()
-        }
-        GroupOp::Users(op) if op.change.older_form().is_some() => Feature::ClosedAccess.since(),
-        GroupOp::Rewind(_) => Feature::Rewinds.since(),
-        GroupOp::Jobs(_) | GroupOp::Keys(_) | GroupOp::Users(_) | GroupOp::Placement(_) | GroupOp::Record(_) => {
-            LogFormat::FLOOR
-        }
+        GroupOp::Jobs(_)
+        | GroupOp::Keys(_)
+        | GroupOp::Users(_)
+        | GroupOp::Placement(_)
+        | GroupOp::Record(_)
+        | GroupOp::Rewind(_) => LogFormat::FLOOR,
     }
 }
 

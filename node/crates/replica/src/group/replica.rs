@@ -244,13 +244,13 @@ impl Replica {
         limit.saturating_sub(self.machine.service().memory_bytes() + self.overhead_bytes(limit))
     }
 
-    /// Returns whether all nodes can read entries that use a feature.
     #[must_use]
     pub fn support(&self, feature: Feature) -> Support {
         self.support_of_format(feature.since())
     }
 
-    pub(super) fn support_of_format(&self, format: LogFormat) -> Support {
+    /// Returns whether all nodes can read entries of this format.
+    pub(super) fn support(&self, format: LogFormat) -> Support {
         self.formats.support(&self.raft, self.machine.format(), format)
     }
 

@@ -391,16 +391,16 @@ fn a_format_above_the_floor_is_supported_once_every_member_has_said_so() {
     let mut nodes = Nodes::default();
     nodes.start(&[], 0);
     let replica = &mut nodes.up[0];
-    assert_eq!(replica.support_of_format(LogFormat::FLOOR), Support::All);
+    assert_eq!(replica.support(LogFormat::FLOOR), Support::All);
     let next = LogFormat(LogFormat::FLOOR.0 + 1);
-    assert_eq!(replica.support_of_format(next), Support::Unconfirmed(NodeId(2)));
+    assert_eq!(replica.support(next), Support::Unconfirmed(NodeId(2)));
     replica.peer_reads(NodeId(3), LogFormat::FLOOR);
-    assert_eq!(replica.support_of_format(next), Support::Older(NodeId(3)));
+    assert_eq!(replica.support(next), Support::Older(NodeId(3)));
     replica.peer_reads(NodeId(2), next);
     replica.peer_reads(NodeId(3), next);
     let no_member = NodeId(9);
     replica.peer_reads(no_member, LogFormat::FLOOR);
-    assert_eq!(replica.support_of_format(next), Support::All);
+    assert_eq!(replica.support(next), Support::All);
 }
 
 #[test]

@@ -1,8 +1,7 @@
 //! Decides whether a request enters the log. Requests from every protocol go through this check, as do predictions.
 
-use raftdeck_jobs::Acks;
 use raftdeck_raft::{Entry, Index, NodeId, RoleKind};
-use raftdeck_state_machine::{At, Feature, Operation as _, SESSION_TTL_MS, SessionCall};
+use raftdeck_state_machine::{At, Operation as _, SESSION_TTL_MS, SessionCall};
 use serde::{Deserialize, Serialize};
 
 use super::{Replica, proposals::ProposedEntry, sharing::can_share};
@@ -38,28 +37,12 @@ impl Replica {
     pub(super) fn request(
         &mut self,
         ticket: Ticket,
-        mut call: Call,
+        call: Call,
         wait_ticks: u64,
         proposals: &mut Vec<ProposedEntry>,
         now_ms: u64,
         effects: &mut Effects,
     ) {
-        // Refusing an ack during an upgrade would make finished work run again. So the reason for a missing result is
-        // stored as the result, until all nodes can tell the two apart.
-        if let GroupOp::Jobs(raftdeck_jobs::Op::Ack(Acks { acks })) = &mut call.op
-            && acks.iter().any(|ack| ack.lacks_result)
-            && !self.support(Feature::MissingResults).is_all()
-        {
-            for ack in acks {
-                ack.lacks_result = false;
-            }
-        }
-        if let GroupOp::Users(op) = &mut call.op
-            && let Some(older) = op.change.older_form()
-            && !self.support(Feature::ClosedAccess).is_all()
-        {
-            op.change = older;
-        }
         if self.handle_retry(ticket, &call, proposals, now_ms, effects) {
             return;
         }
@@ -169,7 +152,7 @@ impl Replica {
 
     /// Refuses a call that a member may be unable to read.
     fn check_format(&self, call: &Call) -> Result<(), Refused> {
-        match self.support_of_format(log_codec::format(call)) {
+        match self.support(log_codec::format(call)) {
             Support::All => Ok(()),
             Support::Older(node) | Support::Unconfirmed(node) => Err(Refused::OlderRelease(node)),
         }

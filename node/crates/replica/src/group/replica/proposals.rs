@@ -98,12 +98,9 @@ impl Replica {
         self.retention_due_ms = due_ms;
     }
 
-    /// Proposes to set log time back, if the majority's clocks are behind it and all nodes can read that entry.
+    /// Proposes to set log time back, if the majority's clocks are behind it.
     pub(super) fn propose_rewind(&mut self, proposals: &mut Vec<ProposedEntry>, now_ms: u64) {
-        let offset_ms = self.log_time.take_rewind(&self.raft, now_ms);
-        if let Some(offset_ms) = offset_ms
-            && self.support(Feature::Rewinds).is_all()
-        {
+        if let Some(offset_ms) = self.log_time.take_rewind(&self.raft, now_ms) {
             self.add_to_proposals(proposals, now_ms, None, Call::of(GroupOp::Rewind(offset_ms)));
         }
     }
@@ -163,7 +160,7 @@ impl Replica {
 
     /// Returns the operation that raises the log to the newest format that all nodes can read, unless the log has it.
     fn upgrade(&self) -> Option<GroupOp> {
-        let all_read_newest = self.support_of_format(LogFormat::NEWEST).is_all();
+        let all_read_newest = self.support(LogFormat::NEWEST).is_all();
         let format = if all_read_newest { LogFormat::NEWEST } else { LogFormat::FLOOR };
         (self.machine.format() < format).then_some(GroupOp::Upgrade(format))
     }
