@@ -130,8 +130,6 @@ impl Leader {
             if expiries.is_empty() {
                 return listed(&self.node).into_iter().rev().collect();
             }
-            let has_format = self.node.machine.format().has(Feature::FailedRetention);
-            assert!(has_format || !expiries.iter().any(|expiry| expiry.queues.depends_on_failure()));
             self.apply([Op::Trim(Trim { before_ms: 0, expiries })]);
         }
     }
@@ -240,7 +238,7 @@ fn deletion_passes_many_failed_jobs_only_once_and_keeps_up_with_any_rate() {
 }
 
 #[test]
-fn an_old_log_deletes_only_completed_jobs_until_its_upgrade() {
+fn an_old_log_deletes_nothing_until_its_upgrade_and_then_keeps_its_failed_jobs() {
     let mut leader = Leader::new(OLD_FORMAT, keep(2));
     let mut failed = leader.submit_expiring("mail", 2_500);
     failed.push(leader.submit_after(failed[0], IfFailed::Cancel));
@@ -248,10 +246,13 @@ fn an_old_log_deletes_only_completed_jobs_until_its_upgrade() {
     let cancelled = leader.cancel("mail", 2_500);
     let completed = [(); 3].map(|()| leader.complete("mail"));
     leader.settle();
-    assert_eq!(stored(&leader.node), 2_501 + 2_500 + 2);
+    assert_eq!(stored(&leader.node), 2_501 + 2_500 + 3);
 
-    // An earlier release writes to the database, and does not update the index of failed jobs.
-    leader.node.state.execute("delete from failed_jobs", []).unwrap();
+    // Release 0.8.0 stored a draft of the index for such a log. This one has missed every job.
+    let draft = "create table failed_draft (unused integer) strict;
+                 create table failed_jobs (id integer primary key, queue text not null) strict;
+                 create table failed_counts (queue text primary key, jobs integer not null) strict, without rowid;";
+    leader.node.state.execute_batch(draft).unwrap();
     let mut leader = leader.restart();
     leader.wait(1);
     leader.settle();
@@ -259,7 +260,7 @@ fn an_old_log_deletes_only_completed_jobs_until_its_upgrade() {
         let jobs = Vec::from_iter(jobs.iter().copied().map(JobId));
         leader.node.state_store.jobs(&leader.node.state, &jobs).unwrap().len()
     };
-    assert_eq!([&failed[..], &cancelled, &completed].map(|jobs| find(&leader, jobs)), [2_501, 2_500, 2]);
+    assert_eq!([&failed[..], &cancelled, &completed].map(|jobs| find(&leader, jobs)), [2_501, 2_500, 3]);
 
     leader.apply([GroupOp::Upgrade(LogFormat::NEWEST)]);
     leader.settle();

@@ -5,7 +5,7 @@
 use futures_util::future::join_all;
 use raftdeck_jobs::{Expiry, Op, RetentionSample, Trim};
 use raftdeck_raft::GroupId;
-use raftdeck_replica::{group::Machine, storage::general_queues};
+use raftdeck_replica::storage::general_queues;
 use raftdeck_shared::{
     cluster::{JobSettings, RetentionScope},
     groups::GroupSet,
@@ -50,8 +50,7 @@ impl PeerRequest for TrimOldest {
     async fn answer<H: Host>(self, _: &H, group: &H::Group, _: Option<&H::Caller>) -> Result<Self::Reply, PeerError> {
         let TrimOldest { through_seq } = self;
         let Some(rules) = cluster_retention(group) else { return Ok(()) };
-        let format = group.read_machine(Machine::format).await?;
-        let queues = general_queues(&rules).without_failed(format);
+        let queues = general_queues(&rules).without_failed();
         let expiry = Expiry { queues, through_seq, before_ms: 0 };
         let trim = Trim { before_ms: 0, expiries: vec![expiry] };
         group.propose_own(Op::Trim(trim)).await.map(drop)

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use raftdeck_state_machine::{At, Feature, Footprint, LogFormat, tree_bytes};
+use raftdeck_state_machine::{At, Footprint, tree_bytes};
 use raftdeck_types::Name;
 use serde::{Deserialize, Serialize};
 
@@ -61,7 +61,7 @@ impl Footprint for Queues {
 pub enum Queues {
     Only(Name),
     AllBut(BTreeSet<Name>),
-    /// Only the completed jobs in these queues.
+    /// Only the completed jobs in these queues. Only in logs before format 9.
     CompletedIn(Box<Queues>),
     /// The jobs in these queues that completed, or were cancelled on purpose.
     NotFailedIn(Box<Queues>),
@@ -80,20 +80,15 @@ impl Queues {
         }
     }
 
-    /// Returns whether a log needs [`Feature::FailedRetention`] to name these jobs.
+    /// Returns whether it matters why a job was cancelled.
     pub fn depends_on_failure(&self) -> bool {
         matches!(self, Queues::NotFailedIn(_) | Queues::FailedIn(_))
     }
 
-    /// Narrows these queues to the jobs that the limits on count, age and size cover, in a log of this format. An older
-    /// format cannot tell why a job was cancelled, so it keeps all cancelled jobs.
+    /// Narrows these queues to the jobs that the limits on count, age and size cover.
     #[must_use]
-    pub fn without_failed(self, format: LogFormat) -> Queues {
-        if format.has(Feature::FailedRetention) {
-            Queues::NotFailedIn(Box::new(self))
-        } else {
-            Queues::CompletedIn(Box::new(self))
-        }
+    pub fn without_failed(self) -> Queues {
+        Queues::NotFailedIn(Box::new(self))
     }
 }
 

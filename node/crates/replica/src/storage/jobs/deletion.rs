@@ -197,7 +197,7 @@ pub(crate) fn step(
 /// Deletes the jobs that the log has expired. Returns false if a rule ran out of budget.
 fn continue_expiries(tx: &Transaction<'_>, budget: Budget) -> rusqlite::Result<bool> {
     let mut all = expiries::read(tx)?;
-    let knows_failures = failed::indexed_format(tx)?.is_some_and(|format| format.has(Feature::FailedRetention));
+    let knows_failures = failed::is_complete(tx)?;
     let mut is_complete = true;
     let mut has_advanced = false;
     for expiries::ExpiryCursor { expiry, after_seq } in &mut all {

@@ -1,12 +1,8 @@
 //! An index of the finished jobs that have [failed](Ending::Failed), and their number in each queue. With it, retention
 //! can spare and count these jobs without decoding a record. Jobs that complete pay nothing for it.
 //!
-//! The first write of a log with [`Feature::LoggedRetention`] creates the index. Older jobs are then added in steps,
+//! The first write of a log with [`Feature::FailedRetention`] creates the index. Older jobs are then added in steps,
 //! and retention waits for that.
-//!
-//! Until the log has [`Feature::FailedRetention`], the index is a *draft*. Such a log cannot name cancelled jobs, so
-//! the draft lists all jobs that did not complete. A member that runs an earlier release may also receive the database
-//! as a snapshot, and write to it without updating the index. We therefore drop a draft whenever we open a database.
 
 use raftdeck_jobs::{Ending, Job, JobState};
 use raftdeck_state_machine::{Feature, LogFormat};
@@ -44,24 +40,16 @@ const SCHEMA: &str = "
     create table failed_backlog (state integer not null, after_job integer not null) strict;
 ";
 
-/// Creates the index if the log format allows it. Replaces a draft once the log has [`Feature::FailedRetention`].
+/// Creates the index if the log format allows it.
 pub(crate) fn make_index(tx: &Transaction<'_>, format: LogFormat) -> rusqlite::Result<()> {
-    let is_draft = !format.has(Feature::FailedRetention);
-    if !is_draft {
-        drop_draft(tx)?;
-    }
-    if !format.has(Feature::LoggedRetention) || tx.has_table("failed_jobs")? {
+    if !format.has(Feature::FailedRetention) || tx.has_table("failed_jobs")? {
         return Ok(());
     }
     tx.execute_batch(SCHEMA)?;
-    tx.execute("insert into failed_backlog values (?, 0)", [CANCELLED])?;
-    if is_draft {
-        tx.execute_batch("create table failed_draft (unused integer) strict")?;
-    }
-    Ok(())
+    tx.execute("insert into failed_backlog values (?, 0)", [CANCELLED])
 }
 
-/// Drops the index if it is a draft.
+/// Drops the index if it is a *draft*, which release 0.8.0 stored for an older log. A draft lists all cancelled jobs.
 pub(crate) fn drop_draft(tx: &Transaction<'_>) -> rusqlite::Result<()> {
     if !tx.has_table("failed_draft")? {
         return Ok(());
@@ -71,23 +59,17 @@ pub(crate) fn drop_draft(tx: &Transaction<'_>) -> rusqlite::Result<()> {
     )
 }
 
-/// Returns the oldest log format that the index is made for, or `None` while the index is missing or incomplete.
-pub(crate) fn indexed_format(db: &impl Database) -> rusqlite::Result<Option<LogFormat>> {
-    if !db.has_table("failed_jobs")? || db.has_table("failed_backlog")? {
-        return Ok(None);
-    }
-    let feature = if db.has_table("failed_draft")? { Feature::LoggedRetention } else { Feature::FailedRetention };
-    Ok(Some(feature.since()))
+/// Returns whether the index exists, and has all older jobs.
+pub(crate) fn is_complete(db: &impl Database) -> rusqlite::Result<bool> {
+    Ok(db.has_table("failed_jobs")? && !db.has_table("failed_backlog")?)
 }
 
-/// Adds a job that has just finished, if it belongs in the index.
-pub(crate) fn add(tx: &Transaction<'_>, job: &Job, format: LogFormat) -> rusqlite::Result<()> {
-    let is_listed = match job.ending() {
-        Some(Ending::Failed) => true,
-        Some(Ending::Cancelled) => !format.has(Feature::FailedRetention),
-        Some(Ending::Completed) | None => false,
-    };
-    if is_listed && tx.has_table("failed_jobs")? { insert(tx, job.id.0.cast_signed(), &job.queue) } else { Ok(()) }
+/// Adds a job that has just finished, if it has failed.
+pub(crate) fn add(tx: &Transaction<'_>, job: &Job) -> rusqlite::Result<()> {
+    if job.ending() == Some(Ending::Failed) && tx.has_table("failed_jobs")? {
+        insert(tx, job.id.0.cast_signed(), &job.queue)?;
+    }
+    Ok(())
 }
 
 fn insert(tx: &Transaction<'_>, job: i64, queue: &str) -> rusqlite::Result<()> {
@@ -123,7 +105,6 @@ pub(crate) fn continue_backlog(tx: &Transaction<'_>) -> rusqlite::Result<bool> {
 
 /// Indexes the jobs in one state after the id `after_job`. Returns the last id if the step has no room for more.
 fn add_older(tx: &Transaction<'_>, state: u8, after_job: i64) -> rusqlite::Result<Option<i64>> {
-    let lists_all = state == DISCARDED || tx.has_table("failed_draft")?;
     // `state > completed` looks redundant, but lets SQLite use the partial index `finished_badly`.
     let sql = format!(
         "select record, crc, id, queue, length(record) from finished
@@ -136,7 +117,7 @@ fn add_older(tx: &Transaction<'_>, state: u8, after_job: i64) -> rusqlite::Resul
         while let Some(row) = rows.next()? {
             let id = row.get(2)?;
             // If a record is corrupt, we cannot tell why the job was cancelled, so we keep the job.
-            if lists_all || !read_job(row).is_ok_and(|job| job.ending() == Some(Ending::Cancelled)) {
+            if state == DISCARDED || !read_job(row).is_ok_and(|job| job.ending() == Some(Ending::Cancelled)) {
                 insert(tx, id, row.get_ref(3)?.as_str().unwrap_or_default())?;
             }
             jobs += 1;
@@ -156,9 +137,9 @@ pub(crate) fn count(db: &impl Database, queue: &str) -> rusqlite::Result<u64> {
 }
 
 /// Returns an expression over a row of `finished`, for [`ending`]. It is the job's state, except that a job that was
-/// cancelled for a failure counts as discarded. That exception needs a complete index that is not a draft.
+/// cancelled for a failure counts as discarded. That exception needs a complete index.
 pub(crate) fn ending_sql(db: &impl Database) -> rusqlite::Result<String> {
-    if !indexed_format(db)?.is_some_and(|format| format.has(Feature::FailedRetention)) {
+    if !is_complete(db)? {
         return Ok("state".to_owned());
     }
     Ok(format!("iif(exists (select 1 from failed_jobs where failed_jobs.id = finished.id), {DISCARDED}, state)"))

@@ -11,7 +11,7 @@ use std::{collections::BTreeSet, ops::ControlFlow};
 
 use raftdeck_jobs::{Ending, Expiry, Queues};
 use raftdeck_shared::cluster::JobSettings;
-use raftdeck_state_machine::{LogFormat, decode_record, encode_record};
+use raftdeck_state_machine::{decode_record, encode_record};
 use tokio_rusqlite::{
     params,
     rusqlite::{self, Connection, Row},
@@ -42,9 +42,9 @@ const NEWEST_PERCENT: u64 = 10;
 const NEWEST_JOBS_MAX: usize = 10_000;
 
 /// Returns the jobs that count towards the limit and may be deleted for it.
-fn covered_jobs(keep: &JobSettings, format: LogFormat) -> Queues {
+fn covered_jobs(keep: &JobSettings) -> Queues {
     let queues = if keep.keep_finished_mb.is_some() { Queues::AllBut(BTreeSet::new()) } else { general_queues(keep) };
-    queues.without_failed(format)
+    queues.without_failed()
 }
 
 /// The total size of the `covered` jobs up to the position `through_seq` in `finish_order`.
@@ -183,11 +183,10 @@ pub(crate) fn count_next(
 ) -> rusqlite::Result<bool> {
     let Some(bytes_max) = bytes_max else { return Ok(false) };
     let database_bytes = DatabaseSize::of(tx)?.used_bytes;
-    if database_bytes <= bytes_max {
+    if database_bytes <= bytes_max || !failed::is_complete(tx)? {
         return Ok(false);
     }
-    let Some(format) = failed::indexed_format(tx)? else { return Ok(false) };
-    let covered = covered_jobs(keep, format);
+    let covered = covered_jobs(keep);
     let mut sum = match Sum::read_for(tx, &covered)? {
         Some(sum) => sum,
         None => Sum::begin(tx, covered)?,
@@ -236,8 +235,10 @@ pub(crate) fn expired(
     jobs_max: usize,
 ) -> rusqlite::Result<Expired> {
     let mut expired = Expired::default();
-    let Some(format) = failed::indexed_format(conn)? else { return Ok(expired) };
-    let covered = covered_jobs(keep, format);
+    if !failed::is_complete(conn)? {
+        return Ok(expired);
+    }
+    let covered = covered_jobs(keep);
     let bytes = Sum::read_for(conn, &covered)?.map_or(0, |sum| sum.bytes);
     if bytes <= bytes_max {
         return Ok(expired);
@@ -246,7 +247,7 @@ pub(crate) fn expired(
     // delete them.
     let surplus_bytes = bytes - bytes_max + bytes_max / 100 * HEADROOM_PERCENT;
     let last_seq = first_of_newest(conn, bytes_max / 100 * NEWEST_PERCENT)? - 1;
-    let mut kinds = vec![general_queues(keep).without_failed(format), covered];
+    let mut kinds = vec![general_queues(keep).without_failed(), covered];
     kinds.dedup();
 
     let mut found_bytes = 0;
@@ -282,7 +283,7 @@ pub(crate) fn count_over_limit(conn: &Connection, keep: &JobSettings, bytes_max:
     if DatabaseSize::of(conn)?.used_bytes <= bytes_max {
         return Ok(0);
     }
-    let covered = covered_jobs(keep, LogFormat::NEWEST);
+    let covered = covered_jobs(keep);
     let mut bytes = 0;
     let mut jobs = 0;
     scan(conn, [0, i64::MAX], Order::NewestFirst, |job| {

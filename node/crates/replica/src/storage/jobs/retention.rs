@@ -11,7 +11,6 @@ use std::collections::BTreeMap;
 
 use raftdeck_jobs::Queues;
 use raftdeck_shared::cluster::{JobSettings, QueueSettings};
-use raftdeck_state_machine::Feature;
 use tokio_rusqlite::rusqlite;
 
 use super::failed;
@@ -77,9 +76,8 @@ fn counts_for(rows: &BTreeMap<String, u64>, settings: &JobSettings) -> bool {
 /// Returns the rules for a database with `stored` finished jobs, beginning with the general rule for jobs that have not
 /// failed. There are none until [`count_for`] has seen these settings, and the index of failed jobs is complete.
 pub(crate) fn rules(db: &impl Database, settings: &JobSettings, stored: u64) -> rusqlite::Result<Vec<Rule>> {
-    let Some(format) = failed::indexed_format(db)? else { return Ok(Vec::new()) };
     let rows = read_table(db)?;
-    if !counts_for(&rows, settings) {
+    if !counts_for(&rows, settings) || !failed::is_complete(db)? {
         return Ok(Vec::new());
     }
     // All jobs fall under the general rule, except those of the queues with their own.
@@ -101,11 +99,9 @@ pub(crate) fn rules(db: &impl Database, settings: &JobSettings, stored: u64) -> 
     for counted in [general].into_iter().chain(own_rules) {
         let limits = Limits::of(settings, counted.settings);
         let jobs = counted.finished.saturating_sub(counted.failed);
-        let queues = counted.queues.clone().without_failed(format);
+        let queues = counted.queues.clone().without_failed();
         rules.push(Rule { queues, jobs, surplus: jobs.saturating_sub(limits.jobs), age_ms: limits.age_ms });
-        if let Some(age_ms) = limits.failed_age_ms
-            && format.has(Feature::FailedRetention)
-        {
+        if let Some(age_ms) = limits.failed_age_ms {
             let queues = Queues::FailedIn(Box::new(counted.queues));
             rules.push(Rule { queues, jobs: counted.failed, surplus: 0, age_ms });
         }
@@ -130,16 +126,15 @@ fn rebuild_table(tx: &Transaction<'_>, settings: &JobSettings) -> rusqlite::Resu
     if settings.queues.is_empty() {
         return Ok(());
     }
-    // We do not use `after_seq`, but release 0.7.0 reads it if it receives this database as a snapshot.
     tx.execute_batch(
-        "create table retention (queue text primary key, jobs integer not null, after_seq integer not null) strict, without rowid;
+        "create table retention (queue text primary key, jobs integer not null) strict, without rowid;
          create trigger retention_add before insert on finished when not exists (select 1 from finished where id = new.id)
              begin update retention set jobs = jobs + 1 where queue = new.queue; end;
          create trigger retention_remove after delete on finished
              begin update retention set jobs = jobs - 1 where queue = old.queue; end;",
     )?;
     for name in settings.queues.keys().map(String::as_str).chain([GENERAL]) {
-        tx.execute("insert into retention values (?, 0, 0)", [name])?;
+        tx.execute("insert into retention values (?, 0)", [name])?;
     }
     tx.execute_batch(
         "update retention set jobs = counted.jobs

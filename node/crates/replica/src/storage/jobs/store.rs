@@ -137,7 +137,7 @@ fn write_jobs(tx: &Transaction<'_>, records: &JobRecords) -> Result<(), StorageE
             if let Some(row) = deletion::order_row(job, *digest) {
                 order.add(row.map(Value::Integer)).map_err(&error)?;
             }
-            failed::add(tx, job, records.format).map_err(&error)?;
+            failed::add(tx, job).map_err(&error)?;
         } else {
             live.add([id.into(), record, crc]).map_err(&error)?;
         }
