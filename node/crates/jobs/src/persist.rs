@@ -9,7 +9,7 @@ use std::{
     sync::Arc,
 };
 
-use raftdeck_state_machine::{At, Feature, LogFormat, Persisted, Skipped, digest};
+use raftdeck_state_machine::{At, LogFormat, Persisted, Skipped, digest};
 use raftdeck_types::{JobId, JobState, Name};
 use serde::{Deserialize, Serialize};
 
@@ -191,7 +191,7 @@ impl Jobs {
             return;
         }
         // Estimate the bytes to write. A payload that has its own row is not rewritten with the job.
-        let has_own_row = job.payload_bytes() >= PAYLOAD_ROW_BYTES_MIN && self.format.has(Feature::PayloadStoredOnce);
+        let has_own_row = job.payload_bytes() >= PAYLOAD_ROW_BYTES_MIN;
         let payload_bytes = if has_own_row { 0 } else { job.payload_bytes() };
         self.changed_bytes += (job.head_bytes() + payload_bytes) as u64;
     }
@@ -213,11 +213,7 @@ impl Jobs {
         let (jobs, digests) = changed.into_iter().map(take).unzip();
         let deleted = self.deleted.clone();
         let withdrawn = self.withdrawals.take();
-        let mut blocks = self.live.take_blocks(self.next_id);
-        // Only write blocks once all members support them. An older release would change jobs but keep their blocks.
-        if !self.format.has(Feature::PayloadRows) {
-            blocks.clear();
-        }
+        let blocks = self.live.take_blocks(self.next_id);
         let expiries = std::mem::take(&mut self.expiries);
         let results = self.results.take_added();
         JobRecords {

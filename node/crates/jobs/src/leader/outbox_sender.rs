@@ -10,7 +10,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use raftdeck_state_machine::{Feature, LogFormat};
 use raftdeck_types::JobId;
 use serde::{Deserialize, Serialize};
 
@@ -188,7 +187,6 @@ pub struct Arrival {
     batch: OutboxBatch,
     /// Lookups of the watched parents. The leader must complete them before it calls `op`.
     pub lookups: Vec<Lookup>,
-    format: LogFormat,
 }
 
 impl Jobs {
@@ -206,7 +204,7 @@ impl Jobs {
                 lookups.push(self.look_up_parent(watch.parent, applied));
             }
         }
-        Arrival { batch, lookups, format: self.format }
+        Arrival { batch, lookups }
     }
 }
 
@@ -220,10 +218,7 @@ impl Arrival {
             OutboxBatch::Commands(messages) | OutboxBatch::Reminders(messages) => (messages, BTreeMap::new()),
             OutboxBatch::Results(messages, results) => (messages, results),
         };
-        let sends_results = self.format.has(Feature::ParentResults);
-        if sends_results {
-            results.extend(Parents::from_iter(&self.lookups).results);
-        }
+        results.extend(Parents::from_iter(&self.lookups).results);
         // Fill in the state of each watched parent. There is one lookup per watch, in the same order.
         let mut lookups = self.lookups.iter();
         let mut messages = Vec::new();
@@ -233,13 +228,13 @@ impl Arrival {
                 && let Some(lookup) = lookups.next()
             {
                 // If the parent has a result that did not fit, leave this watch for the next operation.
-                if sends_results && lookup.result().is_some() && !results.contains_key(&message.parent) {
+                if lookup.result().is_some() && !results.contains_key(&message.parent) {
                     repeats.push(message);
                     continue;
                 }
                 match lookup.awaited_parent() {
                     Parent::Finished(state) => message.state = Some(state),
-                    Parent::Live if sends_results => repeats.push(message),
+                    Parent::Live => repeats.push(message),
                     _ => {}
                 }
             }

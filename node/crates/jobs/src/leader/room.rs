@@ -2,10 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use raftdeck_state_machine::Feature;
-
 use crate::{
-    limits::{LIVE_JOBS_MAX, MANY_JOBS},
+    limits::LIVE_JOBS_MAX,
     ops::{LATE_EVENTS_MAX, Op, Relay, Retry, Submit, SubmitRefusal},
     state::{Jobs, limit_reached::Limit},
 };
@@ -28,8 +26,7 @@ impl Jobs {
 
     fn live_jobs_limit(&self) -> Option<Limit> {
         let live = self.live_count();
-        let limit = if self.format.has(Feature::LargeBacklog) { LIVE_JOBS_MAX } else { MANY_JOBS };
-        (live >= limit).then_some(Limit::LiveJobs { live, limit })
+        (live >= LIVE_JOBS_MAX).then_some(Limit::LiveJobs { live, limit: LIVE_JOBS_MAX })
     }
 
     /// Returns the first limit of waiting jobs that a submit would exceed.

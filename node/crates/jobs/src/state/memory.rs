@@ -3,14 +3,11 @@
 //! Sessions, statistics, idle queues, finished batches and schedule histories count toward the memory limit, but never
 //! for more than a quarter of it.
 
-use raftdeck_state_machine::{Feature, Footprint as _, footprint};
+use raftdeck_state_machine::{Footprint as _, footprint};
 use raftdeck_types::{JobState, size};
 
 use super::Jobs;
 use crate::{Op, limits::JOB_BYTES};
-
-/// How much more memory an idempotency key takes on a member that only reads log format 8.
-const UNPACKED_KEY_EXTRA_BYTES: u64 = 200;
 
 footprint!(
     Jobs {
@@ -50,15 +47,7 @@ footprint!(
 impl Jobs {
     /// Returns all memory except [`Jobs::bounded_bytes`]. A new table is counted here unless it is listed there.
     pub fn live_bytes(&self) -> u64 {
-        let mut bytes = self.heap_bytes() - self.bounded_bytes();
-        if !self.format.has(Feature::LowerCharges) {
-            bytes += self.keys.table.len() as u64 * UNPACKED_KEY_EXTRA_BYTES;
-        }
-        if self.format.has(Feature::LargeBacklog) {
-            return bytes;
-        }
-        // Until the upgrade, all jobs count as warm.
-        bytes - self.live.heap_bytes() + self.live.payload_bytes() + self.live.len() as u64 * JOB_BYTES
+        self.heap_bytes() - self.bounded_bytes()
     }
 
     /// Returns the memory of bounded tables about past activity, and of data that is only waiting to be written.
