@@ -39,14 +39,6 @@ pub(crate) fn make_tables(tx: &Transaction<'_>) -> rusqlite::Result<()> {
          create index if not exists finished_badly on finished (state, id) where state > {COMPLETED};"
     ))?;
     tx.execute_batch(blocks::SCHEMA)?;
-    if tx.has_table("jobs")? {
-        // Builds before release 0.1.0 had all jobs in one table.
-        tx.execute_batch(&format!(
-            "insert into live select id, record, crc from jobs where state < {COMPLETED};
-             insert into finished select id, state, queue, handler, record, crc from jobs where state >= {COMPLETED};
-             drop table jobs;"
-        ))?;
-    }
     failed::drop_draft(tx)?;
     deletion::make_tables(tx)
 }

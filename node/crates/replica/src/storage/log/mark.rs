@@ -39,10 +39,6 @@ const BODY_BYTES: usize = 8 + 8 + 8 + 8 + 8 + 16 + 8 + 8 + 8 + 8;
 /// A body with its checksum.
 const RECORD_BYTES: usize = BODY_BYTES + 4;
 
-/// Format 1, from before release 0.1.0. It has no damage fields, because a damaged node could not start then.
-const MAGIC_1: [u8; 8] = *b"RDMARK\0\x01";
-const BODY_BYTES_1: usize = BODY_BYTES - 16;
-
 /// The end of the log as recorded in the mark: the last entry, its hash chain, and the term and vote. A log that does
 /// not reach this entry has lost acknowledged entries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -291,23 +287,16 @@ fn encode(counter: u64, group: u64, end: &LogEnd) -> Vec<u8> {
 
 /// Reads the counter and the content of a record; `None` if it is torn, corrupt or of another group.
 fn decode(slot: &[u8], group: u64) -> Option<(u64, LogEnd)> {
-    let length = if slot.starts_with(&MAGIC) {
-        BODY_BYTES
-    } else if slot.starts_with(&MAGIC_1) {
-        BODY_BYTES_1
-    } else {
-        return None;
-    };
-    let (body, sum) = slot.get(..length + 4)?.split_at(length);
-    if crc32fast::hash(body).to_le_bytes() != sum {
+    let (body, sum) = slot.get(..RECORD_BYTES)?.split_at(BODY_BYTES);
+    if !body.starts_with(&MAGIC) || crc32fast::hash(body).to_le_bytes() != sum {
         return None;
     }
-    // The offsets follow the layout described at `BODY_BYTES`. Format 1 ends before the damage fields.
+    // The offsets follow the layout described at `BODY_BYTES`.
     let number = |at: usize| body.get(at..at + 8)?.try_into().ok().map(u64::from_le_bytes);
     let chain = Chain(body.get(40..56)?.try_into().ok()?);
     let vote = number(64)?;
-    let until = Index(number(72).unwrap_or_default());
-    let damage_term = Term(number(80).unwrap_or_default());
+    let until = Index(number(72)?);
+    let damage_term = Term(number(80)?);
     let damage = (until > Index(0)).then_some(Damage { until, term: damage_term });
     let hard = HardState { term: Term(number(56)?), voted_for: (vote != 0).then_some(NodeId(vote)), damage };
     let end = LogEnd { last: Index(number(24)?), last_term: Term(number(32)?), chain, hard };
@@ -402,21 +391,5 @@ mod tests {
         let torn = [encode(2, 1, &end(2)), encode(1, 2, &end(1))].concat();
         assert_eq!(decode_slot(&torn, 2), None);
         assert_eq!(decode_slot(&encode_slot(2, &[end(2), end(1)]), 2), Some((2, vec![end(2), end(1)])));
-    }
-
-    /// A slot of format 1.
-    #[test]
-    fn an_old_slot_is_read() {
-        let mut bytes = MAGIC_1.to_vec();
-        for number in [1u64, 1, 3, 6] {
-            bytes.extend_from_slice(&number.to_le_bytes());
-        }
-        bytes.extend_from_slice(&[9; 16]);
-        for number in [7u64, 2] {
-            bytes.extend_from_slice(&number.to_le_bytes());
-        }
-        bytes.extend_from_slice(&crc32fast::hash(&bytes).to_le_bytes());
-        let hard = HardState { damage: None, ..end(3).hard };
-        assert_eq!(decode(&bytes, 1), Some((1, LogEnd { hard, ..end(3) })));
     }
 }

@@ -38,33 +38,25 @@ const SCANS_MAX: usize = 150;
 /// Bits of the index in the key of an entry.
 const INDEX_BITS: u32 = 48;
 
-/// The tables of format 1, from before release 0.1.0. [`migrate`] adds the columns of format 2.
+/// The tables of a new file. [`upgrade`] adds the column that several groups need.
 const SCHEMA: &str = "
-    create table if not exists identity (
+    create table identity (
         one integer primary key check (one = 1), format integer not null, cluster_id text not null,
-        node integer not null, storage_id text not null
+        node integer not null, storage_id text not null, joins integer not null, instead_of text not null,
+        crc integer not null
     ) strict;
-    create table if not exists hard (
-        grp integer primary key, term integer not null, voted_for integer not null, crc integer not null
+    create table hard (
+        grp integer primary key, term integer not null, voted_for integer not null, crc integer not null,
+        damage_until integer not null default 0, damage_term integer not null default 0
     ) strict;
-    create table if not exists entries (
+    create table entries (
         key integer primary key, term integer not null, kind integer not null, payload blob not null,
         crc integer not null, chain blob not null
     ) strict;
-    create table if not exists starts (
+    create table starts (
         grp integer primary key, idx integer not null, term integer not null, chain blob not null,
         membership blob not null, crc integer not null
     ) strict;
-";
-
-/// Columns that format 2 added.
-const FORMAT_2_COLUMNS: &str = "
-    alter table hard add column damage_until integer not null default 0;
-    alter table hard add column damage_term integer not null default 0;
-    alter table identity add column joins integer not null default 0;
-    alter table identity add column instead_of text not null default '';
-    alter table identity add column crc integer not null default 0;
-    update identity set format = 2;
 ";
 
 /// Packs an entry's group and index into one number. A row without a `place` column uses this number as its key.
@@ -396,30 +388,11 @@ fn check_file(conn: &Connection, wanted: usize) -> Result<(), StorageError> {
     if found == 0 || found == wanted { Ok(()) } else { Err(StorageError::Groups { found, wanted }) }
 }
 
-/// Reads the owner, if any. Creates or migrates the tables, unless the log belongs to another node.
-fn read_owner(conn: &mut Connection, wanted: &Identity, read: &mut LogRead) -> Result<(), StorageError> {
+/// Reads the owner, if any. Creates the tables of a new file.
+fn read_owner(conn: &Connection, wanted: &Identity, read: &mut LogRead) -> Result<(), StorageError> {
     let error = StorageError::sqlite(LOG);
-    let has_tables =
-        conn.query_row("select count(*) from sqlite_master where name = 'identity'", [], |r| r.get::<_, i64>(0));
-    let format = if has_tables.map_err(&error)? == 0 {
-        None
-    } else {
-        conn.query_row("select format from identity", [], |r| r.get::<_, i64>(0)).optional().map_err(&error)?
-    };
-    let columns: i64 =
-        conn.query_row("select count(*) from pragma_table_info('identity')", [], |r| r.get(0)).map_err(&error)?;
-    // The current table has 8 columns. With fewer, the file is new or of format 1.
-    if columns < 8 {
-        if format.is_some_and(|format| format != 1) {
-            return Err(StorageError::Corrupt(format!("{LOG}: its format is {format:?}, its tables are of format 1")));
-        }
-        // The owner is checked before anything is written.
-        if format.is_some() {
-            let select = "select cluster_id, node, storage_id, 0, '' from identity";
-            let owner = conn.query_row(select, [], owner_row).map_err(&error)?;
-            check_owner(&owner, wanted)?;
-        }
-        migrate(conn)?;
+    if !conn.has_table("identity").map_err(&error)? {
+        Transaction::run(conn, |tx| tx.execute_batch(SCHEMA)).map_err(&error)?;
     }
     let select = "select cluster_id, node, storage_id, joins, instead_of, format, crc from identity";
     let row = conn.query_row(select, [], |r| Ok((owner_row(r)?, r.get::<_, i64>(5)?, r.get::<_, i64>(6)?)));
@@ -461,19 +434,7 @@ fn check_owner(owner: &Owner, wanted: &Identity) -> Result<(), StorageError> {
     Err(StorageError::OtherNode { found: owner.identity.clone(), wanted: wanted.clone() })
 }
 
-/// Creates the tables, or migrates them from format 1 to format 2.
-fn migrate(conn: &mut Connection) -> Result<(), StorageError> {
-    let error = StorageError::sqlite(LOG);
-    let tx = Transaction::begin(conn).map_err(&error)?;
-    tx.execute_batch(SCHEMA).and_then(|()| tx.execute_batch(FORMAT_2_COLUMNS)).map_err(&error)?;
-    let select = "select cluster_id, node, storage_id, joins, instead_of from identity";
-    if let Some(owner) = tx.first_row(select, [], owner_row).map_err(&error)? {
-        tx.execute("update identity set crc = ?", [owner.checksum(2)]).map_err(&error)?;
-    }
-    tx.commit().map_err(&error)
-}
-
-/// The checksum of term, vote and damage. Without damage it equals that of format 1.
+/// The checksum of term, vote and damage.
 pub(crate) fn hard_checksum(group: GroupId, hard: HardState) -> u32 {
     let mut numbers = vec![group.0, hard.term.0, hard.voted_for.map_or(0, |n| n.0)];
     if let Some(Damage { until, term }) = hard.damage {

@@ -91,7 +91,7 @@ fn plan(read: &LogRead, mark: &LogEnd, state: &State) -> Plan {
             let applied = Index(state.machine.applied());
             let log_reaches_state = match (&state.position, read.term_at(applied)) {
                 (Some(position), Some(term)) => position.start.term == term,
-                // Builds before release 0.1.0 did not store the term, but their logs begin at the first entry.
+                // The database was never written, or has lost that row. We can then only compare the index.
                 (None, term) => term.is_some(),
                 (Some(_), None) => false,
             };

@@ -89,7 +89,7 @@ struct PositionRecord {
 pub(crate) struct StateRead {
     /// The storage id of the log that the database belongs with. `None` if it was never written.
     pub(crate) owner: Option<String>,
-    /// `None` if it was never written, or by a build before release 0.1.0.
+    /// `None` if it was never written, or its row is lost.
     pub(crate) position: Option<Position>,
     pub(crate) machine: Machine,
     /// True if the jobs were loaded from the table `blocks`, rather than from their own records.
