@@ -19,8 +19,8 @@ const FORMS: &str = "spiffe://CLUSTER_ID/node/NUMBER or spiffe://CLUSTER_ID/clie
 #[doc(hidden)]
 pub const EMPTY_TOKEN: &str = "RAFTDECK_TOKEN is empty; expected a token, or unset it";
 
-/// The organizational unit (OU) that limits a client's certificate to Celery's keys. It is not part of the URI, because
-/// nodes of release 0.7.0 would refuse that.
+/// The organizational unit (OU) that limits a client's certificate to Celery's keys. It is not part of the URI, and
+/// must stay where the certificates in use have it.
 #[doc(hidden)]
 pub const CELERY_KEYS_UNIT: &str = "celery-keys-only";
 

@@ -38,7 +38,7 @@ impl JobSummary {
 impl JobTiming {
     #[must_use]
     pub fn of_job(state: JobState, run_at_ms: u64, expires_at_ms: Option<u64>, now_ms: u64) -> JobTiming {
-        let mut timing = JobTiming { examined: 1, ..JobTiming::default() };
+        let mut timing = JobTiming::default();
         // A retryable job counts as due: it is only waiting out its backoff, which a retry is meant to skip.
         let has_been_due =
             matches!(state, JobState::Available | JobState::Running | JobState::Retryable | JobState::Completed);
@@ -52,7 +52,6 @@ impl JobTiming {
     }
 
     pub fn append(&mut self, next: JobTiming) {
-        self.examined += next.examined;
         self.expired += next.expired;
         self.not_due += next.not_due;
         self.last_due_in_ms = self.last_due_in_ms.max(next.last_due_in_ms);
@@ -163,7 +162,7 @@ mod tests {
             summary.append(JobSummary { jobs: 1, timing: Some(timing), ..JobSummary::default() });
         }
         assert_eq!(summary.jobs, 4);
-        assert_eq!(summary.timing, Some(JobTiming { examined: 4, expired: 1, not_due: 2, last_due_in_ms: 800 }));
+        assert_eq!(summary.timing, Some(JobTiming { expired: 1, not_due: 2, last_due_in_ms: 800 }));
     }
 
     #[test]

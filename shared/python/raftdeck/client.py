@@ -236,7 +236,6 @@ class Client(Caller):
             summary.jobs += page.summary.jobs
             summary.as_of = page.summary.as_of
             timing = page.summary.timing
-            summary.timing.examined += timing.examined
             summary.timing.expired += timing.expired
             summary.timing.not_due += timing.not_due
             summary.timing.last_due_in_ms = max(summary.timing.last_due_in_ms, timing.last_due_in_ms)

@@ -1132,16 +1132,14 @@ class JobSummary(_message.Message):
     def __init__(self, jobs: _Optional[int] = ..., groups: _Optional[_Iterable[_Union[JobGroup, _Mapping]]] = ..., incomplete: _Optional[bool] = ..., as_of: _Optional[str] = ..., timing: _Optional[_Union[JobTiming, _Mapping]] = ..., bytes: _Optional[int] = ...) -> None: ...
 
 class JobTiming(_message.Message):
-    __slots__ = ("examined", "expired", "not_due", "last_due_in_ms")
-    EXAMINED_FIELD_NUMBER: _ClassVar[int]
+    __slots__ = ("expired", "not_due", "last_due_in_ms")
     EXPIRED_FIELD_NUMBER: _ClassVar[int]
     NOT_DUE_FIELD_NUMBER: _ClassVar[int]
     LAST_DUE_IN_MS_FIELD_NUMBER: _ClassVar[int]
-    examined: int
     expired: int
     not_due: int
     last_due_in_ms: int
-    def __init__(self, examined: _Optional[int] = ..., expired: _Optional[int] = ..., not_due: _Optional[int] = ..., last_due_in_ms: _Optional[int] = ...) -> None: ...
+    def __init__(self, expired: _Optional[int] = ..., not_due: _Optional[int] = ..., last_due_in_ms: _Optional[int] = ...) -> None: ...
 
 class JobGroup(_message.Message):
     __slots__ = ("state", "handler", "error", "jobs", "newest", "pattern")

@@ -136,8 +136,7 @@ pub struct CheckUserChangeReply {}
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum CertificateRecording {
-    /// a member may run an older release, so certificates may be missing
-    AwaitsUpgrade = 0,
+    Unspecified = 0,
     Active = 1,
     /// the limit on names was reached, so certificates may be missing
     Full = 2,
@@ -149,7 +148,7 @@ impl CertificateRecording {
     /// (if the ProtoBuf definition does not change) and safe for programmatic use.
     pub fn as_str_name(&self) -> &'static str {
         match self {
-            Self::AwaitsUpgrade => "CERTIFICATE_RECORDING_AWAITS_UPGRADE",
+            Self::Unspecified => "CERTIFICATE_RECORDING_UNSPECIFIED",
             Self::Active => "CERTIFICATE_RECORDING_ACTIVE",
             Self::Full => "CERTIFICATE_RECORDING_FULL",
         }
@@ -157,7 +156,7 @@ impl CertificateRecording {
     /// Creates an enum from field names used in the ProtoBuf definition.
     pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
         match value {
-            "CERTIFICATE_RECORDING_AWAITS_UPGRADE" => Some(Self::AwaitsUpgrade),
+            "CERTIFICATE_RECORDING_UNSPECIFIED" => Some(Self::Unspecified),
             "CERTIFICATE_RECORDING_ACTIVE" => Some(Self::Active),
             "CERTIFICATE_RECORDING_FULL" => Some(Self::Full),
             _ => None,
@@ -1979,9 +1978,6 @@ pub struct JobSummary {
 #[serde(default)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct JobTiming {
-    /// equal to the summary's total
-    #[prost(uint64, tag = "1")]
-    pub examined: u64,
     /// did not start before their expiry
     #[prost(uint64, tag = "2")]
     pub expired: u64,
@@ -7117,9 +7113,6 @@ pub struct CheckMemberChangeReply {
     /// why the change could not commit; it is then refused unless forced
     #[prost(string, optional, tag = "1")]
     pub no_quorum: ::core::option::Option<::prost::alloc::string::String>,
-    /// False until all nodes are upgraded. Until then, a new majority of cluster files could change a setting.
-    #[prost(bool, tag = "2")]
-    pub keeps_settings: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ChangeReply {

@@ -171,7 +171,7 @@ impl Answers for Scripted {
 
     async fn check_member_change(&self, _: wire::CheckMemberChangeRequest) -> Answer<wire::CheckMemberChangeReply> {
         let no_quorum = self.script.lock().unwrap().no_quorum.clone();
-        Ok(wire::CheckMemberChangeReply { no_quorum, ..Default::default() })
+        Ok(wire::CheckMemberChangeReply { no_quorum })
     }
 
     async fn add_member(&self, request: wire::AddMemberRequest) -> Answer<wire::ChangeReply> {

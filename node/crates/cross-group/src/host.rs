@@ -127,11 +127,10 @@ pub enum Kind {
     ScheduleName,
     Tree,
     Children,
-    /// Asks for [`Host::predict`]. Release 0.7.0 sends this while its replica of group 1 is below log format 6.
-    WrappedPrediction,
-    /// Release 0.7.0 sends these two to delete jobs by their finish times. We refuse them.
-    CountByTime,
-    TrimByTime,
+    /// No node sends these three. They keep the numbers of the later kinds.
+    Reserved5,
+    Reserved6,
+    Reserved7,
     JoinSession,
     KeepEvent,
     Receive,

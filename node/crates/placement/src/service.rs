@@ -136,12 +136,6 @@ impl Placement {
         self.files.get(&KEY)
     }
 
-    /// Returns whether a membership change would leave the settings as they are. The settings are at risk only if they
-    /// come from a majority of the cluster files, and the log has no [`RecordedFiles`] yet.
-    pub fn keeps_settings(&self) -> bool {
-        self.recorded_files().is_some() || self.config().version > 0 || self.agreed().version == 0
-    }
-
     pub fn lineage(&self) -> &Lineage {
         static NONE: Lineage = Lineage { original_storages: BTreeMap::new(), generations: BTreeMap::new() };
         self.origins.get(&KEY).map_or(&NONE, |origins| &origins.lineage)

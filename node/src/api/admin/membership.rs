@@ -121,9 +121,7 @@ pub(super) async fn check(
             }
             Err(error) => return Err(error),
         };
-        let keeps_settings =
-            context.handle.query(|replica, _| replica.machine().service().placement.keeps_settings()).await?;
-        Ok(wire::CheckMemberChangeReply { no_quorum, keeps_settings })
+        Ok(wire::CheckMemberChangeReply { no_quorum })
     })
     .await
 }

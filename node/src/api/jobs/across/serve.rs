@@ -110,7 +110,6 @@ async fn predict(leader: &Leader, call: &[u8], caller: &Caller) -> Result<Vec<u8
 /// Answers a peer request (a node's internal request to a group's leader), dispatching on its kind.
 async fn answer_any(leader: &Leader, packed: &[u8], caller: &Caller) -> Result<Vec<u8>, Status> {
     let answer = match encoding::kind(packed)? {
-        Kind::WrappedPrediction => return predict(leader, &encoding::request::<Vec<u8>>(packed)?, caller).await,
         Kind::Diagnosis => {
             return Ok(pack(&diagnosis::answer(&leader.group, encoding::request(packed)?).await.map_err(to_status)?));
         }
@@ -119,7 +118,9 @@ async fn answer_any(leader: &Leader, packed: &[u8], caller: &Caller) -> Result<V
         Kind::ScheduleName => answer::<UseOfName>,
         Kind::Tree => answer::<ReadTree>,
         Kind::Children => answer::<ReadChildren>,
-        Kind::CountByTime | Kind::TrimByTime => return Err(Status::unimplemented("this node does not know the call")),
+        Kind::Reserved5 | Kind::Reserved6 | Kind::Reserved7 => {
+            return Err(Status::unimplemented("this node does not know the call"));
+        }
         Kind::CountFinished => answer::<CountFinished>,
         Kind::TrimOldest => answer::<TrimOldest>,
         Kind::JoinSession => answer::<JoinSession>,

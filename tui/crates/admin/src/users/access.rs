@@ -108,10 +108,7 @@ impl AccessList {
     /// Returns a warning if the list may lack certificates that are in use.
     pub fn warning(&self) -> Option<&'static str> {
         match self.recording {
-            CertificateRecording::Active => None,
-            CertificateRecording::AwaitsUpgrade => {
-                Some("certificates may be missing: the cluster records them once all its nodes are upgraded")
-            }
+            CertificateRecording::Unspecified | CertificateRecording::Active => None,
             CertificateRecording::Full => {
                 Some("certificates may be missing: the cluster has reached the limit of names that it records")
             }
