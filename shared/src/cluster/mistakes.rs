@@ -5,7 +5,7 @@ use std::path::Path;
 use serde::Deserialize as _;
 use toml::de::{DeArray, DeTable, DeValue, Deserializer};
 
-use super::{ClusterFile, ClusterFileError, read};
+use super::{ClusterFile, ClusterFileError, drop_retired_settings, read};
 
 /// The tables whose entries are independent, so that removing a bad entry does not affect the others.
 const INDEPENDENT_TABLES: [&str; 2] = ["nodes", "handlers"];
@@ -23,6 +23,7 @@ impl ClusterFile {
         if !mistakes.is_empty() {
             return Err(mistakes); // After a syntax error, the unparsed settings would be reported as missing.
         }
+        drop_retired_settings(table.get_mut());
         // Serde stops at the first error, so keep removing the offending setting until the rest deserializes.
         let mut has_all_settings = true;
         while let Err(error) = ClusterFile::deserialize(Deserializer::from(table.clone())) {

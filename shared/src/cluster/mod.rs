@@ -66,6 +66,10 @@ use std::{
 };
 
 use serde::{Deserialize, Serialize};
+use toml::{
+    Spanned,
+    de::{DeTable, DeValue, Deserializer},
+};
 
 use self::location::line_at;
 use crate::ids::NodeId;
@@ -388,7 +392,7 @@ impl ClusterFile {
         for setting in given {
             file = setting.set(&file, node).map_err(|message| ClusterFileError::of_setting(setting, message))?;
         }
-        let table = toml::de::DeTable::parse_recoverable(&text).0;
+        let table = DeTable::parse_recoverable(&text).0;
         let mistakes = file.mistakes(path, &text, table.get_ref(), given);
         match mistakes.into_iter().next() {
             Some(mistake) => Err(mistake),
@@ -438,7 +442,7 @@ impl ClusterFile {
     /// Parses the settings without validating them. Other crates call this so that the parser is compiled only once.
     #[doc(hidden)]
     pub fn from_toml_unchecked(text: &str) -> Result<ClusterFile, toml::de::Error> {
-        toml::from_str(text)
+        deserialize(text)
     }
 
     /// Finds a node by its name or its id.
@@ -481,7 +485,22 @@ fn read(path: &Path) -> Result<String, ClusterFileError> {
 }
 
 fn parse<T: serde::de::DeserializeOwned>(path: &Path, text: &str) -> Result<T, ClusterFileError> {
-    toml::from_str(text).map_err(|error| ClusterFileError::of_toml(path, text, &error))
+    deserialize(text).map_err(|error| ClusterFileError::of_toml(path, text, &error))
+}
+
+fn deserialize<T: serde::de::DeserializeOwned>(text: &str) -> Result<T, toml::de::Error> {
+    let mut file = DeTable::parse(text)?;
+    drop_retired_settings(file.get_mut());
+    T::deserialize(Deserializer::from(file))
+}
+
+/// Removes the settings that have no effect, but that stored cluster files and backups may contain.
+fn drop_retired_settings(file: &mut DeTable<'_>) {
+    for (table, setting) in [("groups", "sessions_need_group"), ("executor", "output_bytes_max")] {
+        if let Some(DeValue::Table(table)) = file.get_mut(table).map(Spanned::get_mut) {
+            table.remove(setting);
+        }
+    }
 }
 
 /// Checks the name of a node, a handler or a cluster.

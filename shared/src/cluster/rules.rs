@@ -212,7 +212,7 @@ impl ClusterFile {
                 );
             }
         }
-        let GroupSettings { count, replicas, replace_after_s, sessions_need_group: () } = self.groups;
+        let GroupSettings { count, replicas, replace_after_s } = self.groups;
         for (name, value, maximum) in [
             ("count", count, GROUPS_MAX),
             ("replicas", replicas, 9),

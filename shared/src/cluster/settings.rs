@@ -61,8 +61,7 @@ impl Timing {
         limit * ms as u32 / default_ms as u32 + Duration::from_millis(self.message_delay_ms.saturating_mul(4))
     }
 
-    /// Returns slow timers without a message delay, as in files from earlier releases. Demos use
-    /// [`Timing::slow_motion`].
+    /// Returns slow timers without a message delay. Demos use [`Timing::slow_motion`].
     #[must_use]
     pub fn slow() -> Timing {
         Timing {
@@ -230,19 +229,11 @@ pub struct GroupSettings {
     /// How long a node may be silent before its replicas are moved to other nodes.
     #[serde(deserialize_with = "super::units::seconds")]
     pub replace_after_s: u32,
-    /// Has no effect. Stored cluster files and backups may contain this key, and an unknown key is an error.
-    #[doc(hidden)]
-    #[serde(skip_serializing, deserialize_with = "ignore_value")]
-    pub sessions_need_group: (),
-}
-
-fn ignore_value<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<(), D::Error> {
-    serde::de::IgnoredAny::deserialize(deserializer).map(drop)
 }
 
 impl Default for GroupSettings {
     fn default() -> Self {
-        GroupSettings { count: 1, replicas: 3, replace_after_s: 300, sessions_need_group: () }
+        GroupSettings { count: 1, replicas: 3, replace_after_s: 300 }
     }
 }
 
@@ -348,15 +339,11 @@ pub struct ExecutorSettings {
     /// How long running jobs may take to finish when the node stops, before they are returned to their queues.
     #[serde(deserialize_with = "super::units::ms")]
     pub drain_ms: u64,
-    /// Has no effect. Stored cluster files and backups may contain this key, and an unknown key is an error.
-    #[doc(hidden)]
-    #[serde(skip_serializing, deserialize_with = "ignore_value")]
-    pub output_bytes_max: (),
 }
 
 impl Default for ExecutorSettings {
     fn default() -> Self {
-        ExecutorSettings { concurrency: 4, lease_ms: 10_000, drain_ms: 10_000, output_bytes_max: () }
+        ExecutorSettings { concurrency: 4, lease_ms: 10_000, drain_ms: 10_000 }
     }
 }
 

@@ -98,7 +98,7 @@ impl Executor {
         if let Err(error) = process::sweep(&scratch) {
             warn!("{}: {error}", scratch.display());
         }
-        let ExecutorSettings { concurrency, lease_ms, drain_ms, output_bytes_max: () } = settings;
+        let ExecutorSettings { concurrency, lease_ms, drain_ms } = settings;
         let host = Arc::new(Host { scratch, stopping: shutdown.clone() });
         let options = Options {
             // No isolation is needed, since a crashing program cannot take down the worker.

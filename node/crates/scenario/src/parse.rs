@@ -331,7 +331,6 @@ fn timing(words: &[&str]) -> Option<Timing> {
     match words {
         [] => Some(Timing::default()),
         ["slow-motion"] => Some(Timing::slow_motion()),
-        // Scenario files from earlier releases use `slow`, and rely on messages staying fast.
         ["slow"] => Some(Timing::slow()),
         _ => None,
     }

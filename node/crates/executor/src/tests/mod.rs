@@ -40,7 +40,7 @@ fn family(script: &str, processes: &Watched) -> Handler {
 }
 
 fn settings(concurrency: u32, lease_ms: u64) -> ExecutorSettings {
-    ExecutorSettings { concurrency, lease_ms, drain_ms: 0, ..ExecutorSettings::default() }
+    ExecutorSettings { concurrency, lease_ms, drain_ms: 0 }
 }
 
 fn with_long_lease() -> ExecutorSettings {

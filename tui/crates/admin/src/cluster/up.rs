@@ -257,7 +257,6 @@ impl NewCluster {
                 count,
                 replicas,
                 replace_after_s: self.replace_after.unwrap_or(default.replace_after_s),
-                ..default
             });
         }
         // The cluster has a single group, so reject the options that only make sense with several groups.
