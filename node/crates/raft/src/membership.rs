@@ -103,12 +103,6 @@ impl Membership {
         holds(&self.voters) && (!self.is_joint() || holds(&self.outgoing))
     }
 
-    /// Returns whether any one voter could lose its data and still leave a majority to resync it.
-    #[must_use]
-    pub fn can_resync(&self) -> bool {
-        self.voters.iter().all(|voter| self.majority_of(|node| node != *voter))
-    }
-
     /// Returns the highest value that a majority of the voters has reached (of each set, in a joint membership).
     #[must_use]
     pub fn majority_value<T: Ord + Copy>(&self, value_of: impl Fn(NodeId) -> T) -> T {
@@ -167,14 +161,6 @@ mod tests {
     use crate::{Index, model::majorities_overlap};
 
     const NODES: u64 = 5;
-
-    #[test]
-    fn it_takes_three_voters_to_resync_one() {
-        assert_eq!(
-            [1, 2, 3].map(|count| Membership::from_voters((1..=count).map(NodeId)).can_resync()),
-            [false, false, true]
-        );
-    }
 
     fn set(of: impl Strategy<Value = usize>) -> impl Strategy<Value = BTreeSet<NodeId>> {
         of.prop_flat_map(|size| btree_set((1..=NODES).prop_map(NodeId), size))

@@ -93,8 +93,7 @@ pub enum ReadError {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum SnapshotTask {
     /// Take a snapshot at this index or a later one that is applied and durable. Answered by
-    /// [`Raft::snapshot_taken`](crate::Raft::snapshot_taken) or
-    /// [`Raft::snapshot_failed`](crate::Raft::snapshot_failed).
+    /// [`Raft::snapshot_taken`](crate::Raft::snapshot_taken).
     Take {
         /// Followers need the entries after this index.
         at_least: Index,

@@ -44,11 +44,6 @@ impl Raft {
         self.node.snapshot = Some(meta);
     }
 
-    /// Tells the node that the driver failed to take a snapshot. The node will ask again.
-    pub fn snapshot_failed(&mut self) {
-        self.node.snapshot_requested = false;
-    }
-
     /// Tells the node that a snapshot is no longer readable. It will request a new one if followers still need it.
     pub fn snapshot_lost(&mut self, id: SnapshotId) {
         let lost = self.node.snapshot.take_if(|meta| meta.id() == id);

@@ -37,8 +37,6 @@ pub(crate) struct Live {
     packed_count: usize,
     /// The sum of the digests of all jobs, except those with changes that storage has not taken yet.
     digest: u64,
-    /// The total size of all payloads, in memory or not.
-    payload_bytes: u64,
     /// The memory used by `unpacked` (`warm_bytes`) and by `pages` (`cold_bytes`).
     warm_bytes: u64,
     cold_bytes: u64,
@@ -58,8 +56,7 @@ pub(super) fn unpack_from(page: &Page, id: JobId) -> Option<Arc<Job>> {
 
 impl Footprint for Live {
     fn heap_bytes(&self) -> u64 {
-        let Self { unpacked, warm_bytes, pages: _, cold_bytes, drafts, packed_count: _, digest: _, payload_bytes: _ } =
-            self;
+        let Self { unpacked, warm_bytes, pages: _, cold_bytes, drafts, packed_count: _, digest: _ } = self;
         tree_bytes::<(JobId, Unpacked)>(unpacked.len()) + warm_bytes + cold_bytes + drafts.len() as u64 * DRAFT_BYTES
     }
 }
@@ -112,7 +109,6 @@ impl Live {
     /// Adds a job. `digest` is 0 if the job has changed since storage last took it.
     pub(crate) fn insert(&mut self, job: Arc<Job>, digest: u64) {
         self.digest = self.digest.wrapping_add(digest);
-        self.payload_bytes += job.payload_bytes() as u64;
         self.warm_bytes += job.heap_bytes();
         self.unpacked.insert(job.id, Unpacked { job, digest });
     }
@@ -134,7 +130,6 @@ impl Live {
         self.cold_bytes += page.memory_bytes();
         self.packed_count += 1;
         self.digest = self.digest.wrapping_add(digest);
-        self.payload_bytes += job.payload_bytes() as u64;
     }
 
     pub(crate) fn remove(&mut self, id: JobId) -> Option<Arc<Job>> {
@@ -146,7 +141,6 @@ impl Live {
             None => self.remove_packed(id)?,
         };
         self.digest = self.digest.wrapping_sub(digest);
-        self.payload_bytes -= job.payload_bytes() as u64;
         Some(job)
     }
 
@@ -205,7 +199,6 @@ impl Live {
         self.cold_bytes += page.memory_bytes();
         self.packed_count += page.len();
         self.digest = self.digest.wrapping_add(summary.digest);
-        self.payload_bytes += summary.payload_bytes;
         self.pages.insert(number, page);
     }
 
@@ -216,10 +209,6 @@ impl Live {
     /// Sets the digest directly, for a consistency check that does not load the jobs.
     pub(crate) fn set_digest(&mut self, digest: u64) {
         self.digest = digest;
-    }
-
-    pub(crate) fn payload_bytes(&self) -> u64 {
-        self.payload_bytes
     }
 
     pub(crate) fn warm_bytes(&self) -> u64 {

@@ -382,10 +382,6 @@ impl Jobs {
         self.live.len()
     }
 
-    pub fn live_payload_bytes(&self) -> u64 {
-        self.live.payload_bytes()
-    }
-
     /// Returns the queues that have jobs or recently had some, in name order. There may be millions, so callers should
     /// only visit a few between two log entries and resume with [`Jobs::queues_after`].
     pub fn queues(&self) -> impl Iterator<Item = (&str, &QueueCounts)> {

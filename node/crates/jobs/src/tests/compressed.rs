@@ -57,7 +57,7 @@ fn a_payload_stays_compressed_in_the_log_and_in_memory() {
     let mut log = TestLog::new();
     log.apply(through_log(&op));
     assert!(log.claim_from(&[], &["h"], 1)[0].payload.is_compressed());
-    assert_eq!(log.jobs().live_payload_bytes(), PAYLOAD_BYTES_MAX as u64);
+    assert_eq!(super::live_payload_bytes(log.jobs()), PAYLOAD_BYTES_MAX as u64);
     assert_eq!(size_of::<Payload>(), size_of::<Bytes>());
 }
 

@@ -325,3 +325,8 @@ fn each_test_that_the_table_of_features_links_to_exists() {
         assert!(std::fs::read_to_string(&file).unwrap().contains(&test), "{file} has no {test}");
     }
 }
+
+/// Adds up the sizes of the live jobs' payloads, whether they are in memory or not.
+fn live_payload_bytes(jobs: &Jobs) -> u64 {
+    jobs.live().map(|job| job.payload_bytes() as u64).sum()
+}

@@ -549,7 +549,7 @@ impl Bench {
         assert!(steady.queues().eq(counts.iter().map(|(queue, counts)| (*queue, counts))), "the counts match the jobs");
         let live: Vec<_> = rows.iter().filter(|row| !row.state.is_final()).collect();
         assert_eq!(steady.live_count(), live.len());
-        assert_eq!(steady.live_payload_bytes(), live.iter().map(|row| row.new.payload.len() as u64).sum::<u64>());
+        assert_eq!(super::live_payload_bytes(steady), live.iter().map(|row| row.new.payload.len() as u64).sum::<u64>());
 
         let is_retried = |job: &Job| rows.iter().any(|row| row.id == job.id && row.finish_seq != job.end.finish_seq);
         for (id, job) in self.finals.iter().filter(|(_, job)| !is_retried(job)) {

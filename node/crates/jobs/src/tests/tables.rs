@@ -174,7 +174,7 @@ fn a_restored_machine_has_the_state_that_was_written() {
     assert_eq!(restored.state_hash(), machine.state_hash());
     assert_eq!(restored.applied(), machine.applied());
     assert!(restored.service().queues().eq(machine.service().queues()));
-    assert_eq!(restored.service().live_payload_bytes(), 2);
+    assert_eq!(super::live_payload_bytes(restored.service()), 2);
     assert!(restored.service().paused_queues().eq(["mail"]));
 }
 
@@ -314,7 +314,7 @@ fn a_cold_backlog_takes_little_memory_whatever_its_payloads() {
     tables.write(&changes);
     log.machine.evict(&changes, 0);
     assert!(log.jobs().live_bytes() < 150 * 3_000, "{}", log.jobs().live_bytes());
-    assert_eq!((log.machine.state_hash(), log.jobs().live_payload_bytes()), (hash, 6_000_000));
+    assert_eq!((log.machine.state_hash(), super::live_payload_bytes(log.jobs())), (hash, 6_000_000));
     assert!(tables.restore().unwrap().service().live_bytes() < 150 * 3_000 + (1 << 20));
 
     let mut claimed = log.claim_from(&[], &["h"], 1).remove(0);

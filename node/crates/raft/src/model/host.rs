@@ -110,6 +110,8 @@ pub(super) struct Host {
     pub(super) writes: VecDeque<Write>,
     /// Messages, each with the write that it waits for.
     held: VecDeque<(WriteSeq, Envelope)>,
+    /// The index that a snapshot must reach. As in a real node, the snapshot waits until that entry is committed.
+    wanted_snapshot: Option<Index>,
 }
 
 impl Host {
@@ -118,7 +120,13 @@ impl Host {
         let Disk { hard, start, entries, state } = disk.clone();
         let applied = if state == State::Intact { start.index } else { Index(0) };
         let found = Restart { hard, applied, start, entries };
-        Host { raft: Raft::new(config, found), disk, writes: VecDeque::new(), held: VecDeque::new() }
+        Host {
+            raft: Raft::new(config, found),
+            disk,
+            writes: VecDeque::new(),
+            held: VecDeque::new(),
+            wanted_snapshot: None,
+        }
     }
 
     /// Completes the oldest write in flight.
@@ -151,6 +159,7 @@ impl Host {
             for task in snapshots {
                 has_more_work |= self.perform(task);
             }
+            has_more_work |= self.take_wanted_snapshot();
             effects.committed.extend(committed);
             effects.reads.extend(reads);
             effects.transferred |= matches!(transferred, Some(TransferOutcome::Done { .. }));
@@ -183,17 +192,24 @@ impl Host {
     /// arrive through [`Host::receive_snapshot`].
     fn perform(&mut self, task: SnapshotTask) -> bool {
         match task {
-            SnapshotTask::Take { at_least } if at_least > self.raft.commit() => {
-                self.raft.snapshot_failed();
+            SnapshotTask::Take { at_least } => {
+                self.wanted_snapshot = Some(at_least);
                 return false;
-            }
-            SnapshotTask::Take { .. } => {
-                let start = self.raft.log().start_at(self.raft.commit()).expect("the log has it");
-                self.raft.snapshot_taken(SnapshotMeta { start, bytes: 0, checksum: 0 });
             }
             SnapshotTask::Install(meta) => self.raft.snapshot_installed(meta),
             SnapshotTask::Begin(_) | SnapshotTask::Read { .. } | SnapshotTask::Store(_) => return false,
         }
+        true
+    }
+
+    /// Takes the snapshot that the core waits for, if enough is committed. Returns whether it did.
+    fn take_wanted_snapshot(&mut self) -> bool {
+        let commit = self.raft.commit();
+        if self.wanted_snapshot.take_if(|at_least| *at_least <= commit).is_none() {
+            return false;
+        }
+        let start = self.raft.log().start_at(commit).expect("the log has it");
+        self.raft.snapshot_taken(SnapshotMeta { start, bytes: 0, checksum: 0 });
         true
     }
 
