@@ -70,8 +70,9 @@ pub struct Args {
 }
 
 /// What grows from row to row in a table of `--grow`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, strum::IntoStaticStr)]
 #[serde(rename_all = "lowercase")]
+#[strum(serialize_all = "lowercase")]
 pub enum Growth {
     /// Payload size in bytes
     Payload,
@@ -89,14 +90,7 @@ pub enum Growth {
 
 impl Growth {
     pub(crate) fn name(self) -> &'static str {
-        match self {
-            Growth::Payload => "payload",
-            Growth::Nodes => "nodes",
-            Growth::Clients => "clients",
-            Growth::Depth => "depth",
-            Growth::History => "history",
-            Growth::Memory => "memory",
-        }
+        self.into()
     }
 }
 

@@ -120,7 +120,8 @@ pub struct HistoryEvent {
 }
 
 /// What can happen to a job. Add new kinds at the end, because records encode them by position.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub enum HistoryKind {
     Submitted,
     /// The job's run-at time arrived.
@@ -150,26 +151,8 @@ pub enum HistoryKind {
 }
 
 impl HistoryKind {
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Submitted => "submitted",
-            Self::Available => "available",
-            Self::Claimed => "claimed",
-            Self::Failed => "failed",
-            Self::LeaseExpired => "lease_expired",
-            Self::TimedOut => "timed_out",
-            Self::CancelRequested => "cancel_requested",
-            Self::Completed => "completed",
-            Self::Cancelled => "cancelled",
-            Self::Discarded => "discarded",
-            Self::Retried => "retried",
-            Self::Released => "released",
-            Self::Unblocked => "unblocked",
-            Self::Replaced => "replaced",
-            Self::Snoozed => "snoozed",
-            Self::Suspended => "suspended",
-            Self::Unsuspended => "unsuspended",
-        }
+    pub fn as_str(self) -> &'static str {
+        self.into()
     }
 }
 

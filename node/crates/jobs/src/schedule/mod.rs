@@ -101,7 +101,8 @@ fn read_last_flag<'de, D: Deserializer<'de>>(deserializer: D) -> Result<bool, D:
 }
 
 /// The outcome of one scheduled time.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub enum Fire {
     Submitted(JobId),
     /// Skipped, because the previous job had not finished.
@@ -117,15 +118,8 @@ pub enum Fire {
 }
 
 impl Fire {
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Submitted(_) => "submitted",
-            Self::Overlapped => "overlapped",
-            Self::Missed => "missed",
-            Self::Full => "full",
-            Self::Duplicate => "duplicate",
-            Self::Refused => "refused",
-        }
+    pub fn as_str(self) -> &'static str {
+        self.into()
     }
 }
 

@@ -14,7 +14,8 @@ use crate::cluster::{Options, network::NetworkConditions};
 
 /// A kind of fault or operator action. A *deaf* leader receives no messages, and a *mute* leader cannot send any. A
 /// clock *flash* sets a clock far ahead for a moment. See `inject` for what each kind does.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, strum::IntoStaticStr)]
+#[strum(serialize_all = "kebab-case")]
 pub(crate) enum Kind {
     Crash,
     CrashAll,
@@ -134,40 +135,7 @@ impl Kind {
     }
 
     pub(crate) fn name(self) -> &'static str {
-        match self {
-            Kind::Crash => "crash",
-            Kind::CrashAll => "crash-all",
-            Kind::CrashLeader => "crash-leader",
-            Kind::Pause => "pause",
-            Kind::PauseLeader => "pause-leader",
-            Kind::Cut => "cut",
-            Kind::CutOneWay => "cut-one-way",
-            Kind::CutLink => "cut-link",
-            Kind::CutTraffic => "cut-traffic",
-            Kind::IsolateLeader => "isolate-leader",
-            Kind::DeafLeader => "deaf-leader",
-            Kind::MuteLeader => "mute-leader",
-            Kind::HoldDisk => "hold-disk",
-            Kind::FailSync => "fail-sync",
-            Kind::FailWrite => "fail-write",
-            Kind::FullDisk => "full-disk",
-            Kind::CorruptDisk => "corrupt-disk",
-            Kind::CutFile => "cut-file",
-            Kind::WipeDisk => "wipe-disk",
-            Kind::LoseDisk => "lose-disk",
-            Kind::RestoreCopy => "restore-copy",
-            Kind::RollBack => "roll-back",
-            Kind::ClockJump => "clock-jump",
-            Kind::ClockRate => "clock-rate",
-            Kind::ClockFlash => "clock-flash",
-            Kind::StepAllClocks => "step-all-clocks",
-            Kind::CrashWrongClock => "crash-wrong-clock",
-            Kind::Transfer => "transfer",
-            Kind::AddNode => "add-node",
-            Kind::RemoveNode => "remove-node",
-            Kind::ReplaceVoters => "replace-voters",
-            Kind::Compact => "compact",
-        }
+        self.into()
     }
 }
 

@@ -3,7 +3,7 @@
 //! The placement table says which nodes should hold the group, and the Raft log says which nodes vote. The nodes may
 //! disagree about both, so we use the newest copy of each.
 
-use std::{collections::BTreeMap, fmt};
+use std::collections::BTreeMap;
 
 use raftdeck_diagnosis::commits;
 use raftdeck_shared::{
@@ -19,7 +19,8 @@ use super::{
 };
 
 /// The state of a group, from the best to the worst.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, strum::Display)]
+#[strum(serialize_all = "lowercase")]
 pub enum State {
     Ok,
     /// All replicas work, and one is moving to another node.
@@ -29,6 +30,7 @@ pub enum State {
     Electing,
     /// The group has a leader and seems to have a quorum, but its commit index is not advancing.
     Stalled,
+    #[strum(serialize = "no quorum")]
     NoQuorum,
     /// All its replicas have lost their data. It serves nothing until an operator recovers it.
     Lost,
@@ -37,20 +39,6 @@ pub enum State {
 impl State {
     pub fn can_commit(self) -> bool {
         self < State::Electing
-    }
-}
-
-impl fmt::Display for State {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(match self {
-            State::Ok => "ok",
-            State::Moving => "moving",
-            State::Degraded => "degraded",
-            State::Electing => "electing",
-            State::Stalled => "stalled",
-            State::NoQuorum => "no quorum",
-            State::Lost => "lost",
-        })
     }
 }
 

@@ -3,7 +3,8 @@
 use crate::lists::{self, declaration::List};
 
 /// A full-screen view.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, strum::IntoStaticStr)]
+#[strum(serialize_all = "lowercase")]
 pub(crate) enum View {
     #[default]
     Cluster,
@@ -43,20 +44,7 @@ impl View {
     ];
 
     pub(crate) fn name(self) -> &'static str {
-        match self {
-            View::Cluster => "cluster",
-            View::Election => "election",
-            View::Jobs => "jobs",
-            View::Queues => "queues",
-            View::Log => "log",
-            View::Faults => "faults",
-            View::Flow => "flow",
-            View::Keys => "keys",
-            View::Placement => "placement",
-            View::Admin => "admin",
-            View::Problems => "problems",
-            View::Page => "page",
-        }
+        self.into()
     }
 
     pub(crate) fn lists(self) -> impl Iterator<Item = &'static List> + Clone {
