@@ -7,7 +7,7 @@ use std::{
     process,
 };
 
-use rustix::param::clock_ticks_per_second;
+use procfs::process::{Process, Stat};
 
 /// Whether util-linux's `prlimit` is available to set another program's limits.
 pub const HAS_PRLIMIT: bool = true;
@@ -18,40 +18,33 @@ pub const HAS_FEW_OPEN_FILES: bool = false;
 /// A cap on the open file limit, other than the hard limit. Linux has none.
 pub(super) const OPEN_FILES_MAX: Option<u64> = None;
 
-fn read(pid: u32, file: &str) -> Option<String> {
+fn process(pid: u32) -> Option<Process> {
     // In a PID namespace, `/proc` may list this process under a different number.
-    let pid = if pid == process::id() { "self".to_owned() } else { pid.to_string() };
-    fs::read_to_string(format!("/proc/{pid}/{file}")).ok()
+    if pid == process::id() { Process::myself().ok() } else { Process::new(pid.cast_signed()).ok() }
 }
 
-/// Returns a field of `/proc/PID/stat`, numbered as in the man page.
-fn field(stat: &str, number: usize) -> Option<&str> {
-    // The second field is the program name in parentheses and may contain anything, so count from its end.
-    stat.rsplit_once(')')?.1.split_whitespace().nth(number - 3)
+fn stat(pid: u32) -> Option<Stat> {
+    process(pid)?.stat().ok()
 }
 
 /// Returns a process's start time in clock ticks since boot, or `None` if it has exited. Pid files store this text.
 #[must_use]
 pub fn started(pid: u32) -> Option<String> {
-    started_in(&read(pid, "stat")?).map(str::to_owned)
+    let stat = stat(pid)?;
+    if has_ended(&stat) { None } else { Some(stat.starttime.to_string()) }
 }
 
-fn started_in(stat: &str) -> Option<&str> {
-    let state = field(stat, 3);
-    let threads = field(stat, 20);
-    let started = field(stat, 22);
-    // The state only covers the main thread. Another thread may still be in an fsync, which keeps the process's ports
-    // and locks held.
-    let has_ended = matches!(state?, "Z" | "X") && matches!(threads?, "0" | "1");
-    if has_ended { None } else { started }
+/// The state only covers the main thread. Another thread may still be in an fsync, which keeps the process's ports and
+/// locks held.
+fn has_ended(stat: &Stat) -> bool {
+    matches!(stat.state, 'Z' | 'X') && stat.num_threads <= 1
 }
 
 /// Returns whether this process ignores SIGHUP, as under `nohup`.
 #[must_use]
 pub fn ignores_hangup() -> Option<bool> {
-    let ignored: u64 = field(&read(process::id(), "stat")?, 33)?.parse().ok()?;
     // The lowest bit stands for signal 1.
-    Some(ignored & 1 == 1)
+    Some(stat(process::id())?.sigignore & 1 == 1)
 }
 
 /// Returns a path that runs this program again, even if its file was replaced. The new process has another name, so
@@ -66,7 +59,7 @@ pub fn own_program() -> io::Result<PathBuf> {
 /// Returns the first 15 bytes of a process's program name.
 #[must_use]
 pub fn program(pid: u32) -> Option<String> {
-    read(pid, "comm").map(|name| name.trim().to_owned())
+    Some(stat(pid)?.comm)
 }
 
 /// Lists a process's open files whose names pass `is_wanted`. Deleted files are listed under their former paths.
@@ -86,26 +79,22 @@ pub fn files_of(pid: u32, is_wanted: impl Fn(&str) -> bool) -> Vec<(PathBuf, fs:
 
 /// Lists all processes as (pid, parent pid).
 pub(super) fn parents() -> Vec<(u32, u32)> {
-    let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
-    let pids = processes.filter_map(|process| process.file_name().to_str()?.parse().ok());
-    pids.filter_map(|pid| Some((pid, field(&read(pid, "stat")?, 4)?.parse().ok()?))).collect()
+    let processes = procfs::process::all_processes().into_iter().flatten().flatten();
+    let stats = processes.filter_map(|process| process.stat().ok());
+    stats.map(|stat| (stat.pid.cast_unsigned(), stat.ppid.cast_unsigned())).collect()
 }
 
 /// Returns the user and system time that a process has used.
 #[must_use]
 pub fn cpu_seconds(pid: u32) -> Option<f64> {
-    Some(ticks_in(&read(pid, "stat")?)? as f64 / clock_ticks_per_second() as f64)
-}
-
-/// Adds up the fields `utime` and `stime`.
-fn ticks_in(stat: &str) -> Option<u64> {
-    [14, 15].into_iter().map(|number| field(stat, number)?.parse::<u64>().ok()).sum()
+    let stat = stat(pid)?;
+    Some((stat.utime + stat.stime) as f64 / procfs::ticks_per_second() as f64)
 }
 
 /// Returns a process's resident memory.
 #[must_use]
 pub fn resident_bytes(pid: u32) -> Option<u64> {
-    bytes_in(&read(pid, "status")?, "VmRSS:")
+    Some(process(pid)?.statm().ok()?.resident * procfs::page_size())
 }
 
 /// Reads the line `NAME: NUMBER kB`.
@@ -177,14 +166,11 @@ pub fn describe() -> [String; 5] {
 /// Returns true if a path is known to be on an in-memory file system, where fsync is free.
 #[must_use]
 pub fn is_in_memory(path: &Path) -> bool {
-    let Ok(mounts) = fs::read_to_string("/proc/self/mounts") else { return false };
-    let mount = mounts.lines().filter_map(|line| {
-        let mut words = line.split(' ').skip(1);
-        Some((words.next()?, words.next()?))
-    });
+    let mounts = procfs::mounts().unwrap_or_default();
     // The path belongs to the longest mount point that is a prefix of it.
-    let nearest = mount.filter(|(at, _)| path.starts_with(at)).max_by_key(|(at, _)| at.len());
-    nearest.is_some_and(|(_, kind)| matches!(kind, "tmpfs" | "ramfs"))
+    let above = mounts.iter().filter(|mount| path.starts_with(&mount.fs_file));
+    let nearest = above.max_by_key(|mount| mount.fs_file.len());
+    nearest.is_some_and(|mount| matches!(mount.fs_vfstype.as_str(), "tmpfs" | "ramfs"))
 }
 
 /// Returns a temporary directory that every user can enter.
@@ -207,18 +193,14 @@ mod tests {
 
     #[test]
     fn a_zombie_has_not_ended_while_one_of_its_threads_runs() {
-        let stat = |threads| format!("7 (a) b) Z 1 7 7 0 -1 0 0 0 0 0 0 0 0 0 20 0 {threads} 0 4711 0");
-        assert_eq!(started_in(&stat(2)), Some("4711"));
-        assert_eq!(started_in(&stat(1)), None);
-    }
-
-    #[test]
-    fn time_and_memory_are_read_for_any_program_name() {
-        let stat = "42 (a) b) 1 S) S 1 42 42 0 -1 4194304 100 0 0 0 250 150 7 7 20 0 4 0 99 1 1 1";
-        assert_eq!(ticks_in(stat), Some(400));
-        assert_eq!(ticks_in("42 (x) S 1"), None);
-        assert_eq!(bytes_in("Name:\tx\nVmRSS:\t    1536 kB\nThreads: 1\n", "VmRSS:"), Some(1_572_864));
-        assert_eq!(bytes_in("Name:\tx\n", "VmRSS:"), None);
+        let zombie = |num_threads| {
+            let mut stat = stat(process::id()).unwrap();
+            stat.state = 'Z';
+            stat.num_threads = num_threads;
+            stat
+        };
+        assert!(!has_ended(&zombie(2)));
+        assert!(has_ended(&zombie(1)));
     }
 
     #[test]
