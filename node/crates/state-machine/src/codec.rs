@@ -3,8 +3,13 @@
 //! Log entries and table rows outlive the release that wrote them. The version lets a release report data that it does
 //! not understand, instead of misreading it.
 
+use std::{convert::Infallible, fmt, marker::PhantomData};
+
 use postcard::ser_flavors::Flavor;
-use serde::{Serialize, de::DeserializeOwned};
+use serde::{
+    Deserialize, Deserializer, Serialize,
+    de::{DeserializeOwned, SeqAccess, Visitor},
+};
 use xxhash_rust::xxh3::{Xxh3Default, xxh3_64};
 
 /// The version of all values except commands, which have versions of their own.
@@ -68,6 +73,35 @@ pub(crate) fn decode_body<T: DeserializeOwned>(body: &[u8]) -> Result<T, DecodeE
     if rest.is_empty() { Ok(value) } else { Err(DecodeError::Trailing(rest.len())) }
 }
 
+/// Decodes a field at the end of a record, for `deserialize_with`. If no byte is left, the field is absent and has its
+/// default value.
+///
+/// # Errors
+/// Bytes are left, but they are not a whole value.
+pub fn default_if_absent<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
+    deserializer: D,
+) -> Result<T, D::Error> {
+    deserializer.deserialize_tuple(1, LastField(PhantomData))
+}
+
+struct LastField<T>(PhantomData<T>);
+
+impl<'de, T: Deserialize<'de> + Default> Visitor<'de> for LastField<T> {
+    type Value = T;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a field, or the end of the record")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut field: A) -> Result<T, A::Error> {
+        // Postcard gives no size for a sequence that has more elements than there are bytes left.
+        if field.size_hint().is_none() {
+            return Ok(T::default());
+        }
+        Ok(field.next_element()?.expect("the tuple has one element"))
+    }
+}
+
 /// The size of the stack buffer that we try to encode into first, to avoid growing a buffer on the heap. A value that
 /// does not fit is encoded again without this buffer.
 const SCRATCH_BYTES: usize = 1024;
@@ -122,6 +156,21 @@ pub(crate) fn record_bytes(value: &impl Serialize) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[derive(Debug, PartialEq, Deserialize)]
+    struct Row(u8, #[serde(deserialize_with = "default_if_absent")] Option<String>);
+
+    #[test]
+    fn a_last_field_is_absent_only_if_none_of_its_bytes_is_there() {
+        let whole = encode_record(&(7_u8, Some("name")));
+        assert_eq!(decode_record(&whole), Ok(Row(7, Some("name".into()))));
+        assert_eq!(decode_record(&whole[..1]), Ok(Row(7, None)));
+        for length in 2..whole.len() {
+            assert!(matches!(decode_record::<Row>(&whole[..length]), Err(DecodeError::Malformed(_))), "{length}");
+        }
+        let no_option = [7, 2];
+        assert!(matches!(decode_record::<Row>(&no_option), Err(DecodeError::Malformed(_))));
+    }
 
     #[test]
     fn a_digest_is_the_hash_of_the_encoding_at_every_size() {

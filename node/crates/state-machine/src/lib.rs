@@ -24,7 +24,7 @@ mod table;
 mod visits;
 
 pub use self::{
-    codec::{DecodeError, decode, decode_record, digest, encode, encode_record},
+    codec::{DecodeError, decode, decode_record, default_if_absent, digest, encode, encode_record},
     collections::{Map, Set, ValueMut},
     command::{Call, Command, Operation},
     epoch::EpochStart,

@@ -4,11 +4,11 @@
 //! queue without live jobs after a while, or when there are too many idle queues. The counts of all forgotten queues
 //! are merged into one row.
 
-use std::{collections::BTreeMap, fmt};
+use std::collections::BTreeMap;
 
 use raftdeck_state_machine::{Footprint as _, Set, Table, Tracked, footprint};
 use raftdeck_types::{JobState, Name};
-use serde::{Deserialize, Deserializer, Serialize, de};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::{job::Job, limits::Bounds};
 
@@ -53,25 +53,11 @@ impl QueueCounts {
 /// Counts written by an earlier release may lack the newest states, which come last. These default to 0.
 impl<'de> Deserialize<'de> for QueueCounts {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Counts;
+        #[derive(Deserialize)]
+        struct Count(#[serde(deserialize_with = "raftdeck_state_machine::default_if_absent")] u64);
 
-        impl<'de> de::Visitor<'de> for Counts {
-            type Value = QueueCounts;
-
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("a count for each job state")
-            }
-
-            fn visit_seq<A: de::SeqAccess<'de>>(self, mut seq: A) -> Result<QueueCounts, A::Error> {
-                let mut counts = QueueCounts::default();
-                for count in &mut counts.0 {
-                    *count = seq.next_element().unwrap_or_default().unwrap_or_default();
-                }
-                Ok(counts)
-            }
-        }
-
-        deserializer.deserialize_tuple(JobState::ALL.len(), Counts)
+        let counts = <[Count; JobState::ALL.len()]>::deserialize(deserializer)?;
+        Ok(QueueCounts(counts.map(|count| count.0)))
     }
 }
 

@@ -66,7 +66,10 @@ pub struct Job {
     /// The number of older events that were dropped from the history.
     pub history_dropped: u32,
     /// Must be the last field. It is omitted when empty, so a job without options is encoded as in older releases.
-    #[serde(skip_serializing_if = "JobOptions::is_empty", deserialize_with = "JobOptions::read_last")]
+    #[serde(
+        skip_serializing_if = "JobOptions::is_empty",
+        deserialize_with = "raftdeck_state_machine::default_if_absent"
+    )]
     pub options: JobOptions,
 }
 

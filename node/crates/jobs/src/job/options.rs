@@ -8,7 +8,7 @@ use raftdeck_types::{
     JobId, JobState, Name, Progress, Subject, scoped,
     validation::{Invalid, at_least_one, at_most, between, name},
 };
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 
 use super::{notes::Notes, rewind::Moved, unique::Unique};
 use crate::{
@@ -389,11 +389,6 @@ impl JobOptions {
             }
         }
         &mut []
-    }
-
-    /// Reads the options at the end of a record. The field is missing in records of jobs without options.
-    pub(crate) fn read_last<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Ok(Self::deserialize(deserializer).unwrap_or_default())
     }
 }
 

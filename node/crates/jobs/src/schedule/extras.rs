@@ -37,11 +37,6 @@ impl Extras {
         })?;
         options::validate(&self.options)
     }
-
-    /// Reads the extras at the end of a row. They are missing if the schedule has none.
-    fn read_last<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Ok(Self::deserialize(deserializer).unwrap_or_default())
-    }
 }
 
 /// A schedule as it is stored: the schedule itself, followed by its extras if it has any.
@@ -62,7 +57,7 @@ impl Serialize for Stored {
 impl<'de> Deserialize<'de> for Stored {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         #[derive(Deserialize)]
-        struct StoredParts(Schedule, #[serde(deserialize_with = "Extras::read_last")] Extras);
+        struct StoredParts(Schedule, #[serde(deserialize_with = "raftdeck_state_machine::default_if_absent")] Extras);
         let StoredParts(schedule, extras) = StoredParts::deserialize(deserializer)?;
         Ok(Stored(Schedule { extras, ..schedule }))
     }

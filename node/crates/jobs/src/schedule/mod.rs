@@ -21,7 +21,7 @@ use raftdeck_types::{
     JobId, Name, Subject,
     validation::{Invalid, at_most},
 };
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 
 use self::extras::Stored;
 use crate::{choice::choice, job::new_job::NewJob, limits::*};
@@ -91,13 +91,11 @@ pub struct ScheduleState {
     /// The number of entries in the schedule's history.
     pub(crate) fires: u32,
     /// Whether the definition has changed since the last job was submitted. Omitted from the row if false.
-    #[serde(skip_serializing_if = "std::ops::Not::not", deserialize_with = "read_last_flag")]
+    #[serde(
+        skip_serializing_if = "std::ops::Not::not",
+        deserialize_with = "raftdeck_state_machine::default_if_absent"
+    )]
     pub(crate) is_last_job_outdated: bool,
-}
-
-/// Reads a flag at the end of a row. A missing flag is false.
-fn read_last_flag<'de, D: Deserializer<'de>>(deserializer: D) -> Result<bool, D::Error> {
-    Ok(bool::deserialize(deserializer).unwrap_or_default())
 }
 
 /// The outcome of one scheduled time.

@@ -13,7 +13,7 @@ use std::{collections::BTreeMap, ops::Range};
 
 use raftdeck_state_machine::{DecodeError, decode, encode};
 use raftdeck_types::{JobId, JobState, Name};
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 
 use super::{
     ledger::FREE_EVENTS,
@@ -33,16 +33,15 @@ pub struct Block {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Summary {
     pub(crate) digest: u64,
-    pub(super) payload_bytes: u64,
+    /// Nothing reads this, but it is part of each stored block.
+    payload_bytes: u64,
     pub(crate) kinds: Vec<Kind>,
     /// The owner of each kind that has one, by index into `kinds`. Blocks from release 0.3.0 lack this field.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "read_owners")]
+    #[serde(
+        skip_serializing_if = "BTreeMap::is_empty",
+        deserialize_with = "raftdeck_state_machine::default_if_absent"
+    )]
     pub(crate) owners: BTreeMap<usize, Name>,
-}
-
-/// Reads the owners at the end of a block. If the field is missing, no job has an owner.
-fn read_owners<'de, D: Deserializer<'de>>(deserializer: D) -> Result<BTreeMap<usize, Name>, D::Error> {
-    Ok(BTreeMap::deserialize(deserializer).unwrap_or_default())
 }
 
 /// A group of jobs that belong in the same indexes.

@@ -63,9 +63,9 @@ pub(crate) struct Starts {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub(crate) struct StoredLimits {
     limits: QueueLimits,
-    #[serde(deserialize_with = "read_last")]
+    #[serde(deserialize_with = "raftdeck_state_machine::default_if_absent")]
     max_wait_ms: Option<u64>,
-    #[serde(deserialize_with = "read_last")]
+    #[serde(deserialize_with = "raftdeck_state_machine::default_if_absent")]
     max_discarded_ppm: Option<u32>,
 }
 
@@ -79,12 +79,6 @@ impl Serialize for StoredLimits {
             self.limits.serialize(serializer)
         }
     }
-}
-
-#[allow(clippy::unnecessary_wraps, reason = "serde requires this signature")]
-/// Reads an optional field at the end of a row. A missing field is `None`.
-fn read_last<'de, D: serde::Deserializer<'de>, T: Deserialize<'de>>(deserializer: D) -> Result<Option<T>, D::Error> {
-    Ok(Option::deserialize(deserializer).unwrap_or_default())
 }
 
 impl StoredLimits {

@@ -13,6 +13,15 @@ fn running_in_batch(log: &mut TestLog) -> Lease {
 }
 
 #[test]
+fn a_record_that_ends_inside_its_options_is_not_a_job_without_options() {
+    let mut log = TestLog::new();
+    let id = log.submit_with(job(), vec![JobOption::Batch("b".into())]).unwrap().id;
+    let record = log.job(id).encode();
+    assert_eq!(&Job::decode(&record).unwrap(), log.job(id));
+    Job::decode(&record[..record.len() - 1]).unwrap_err();
+}
+
+#[test]
 fn a_job_runs_after_all_jobs_of_its_batch() {
     let mut log = TestLog::new();
     assert!(matches!(after_batch(&mut log, IfFailed::Cancel), Err(SubmitRefusal::UnknownBatch { .. })));
