@@ -16,7 +16,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use raftdeck_keys::Auth;
 use raftdeck_placement::{Lineage, Table};
-use raftdeck_raft::{Envelope, Index, NodeId};
+use raftdeck_raft::{Condition, Envelope, Index, NodeId};
 pub use raftdeck_replica::scheduler::{Control, Proposal};
 use raftdeck_replica::{
     config::ConfigSources,
@@ -115,12 +115,9 @@ pub struct ReplicaState {
     pub term: u64,
     /// We are hearing from the leader (or, as leader, from a majority), so our applied state is fairly recent.
     pub in_touch: bool,
-    /// The replica is neither a voter nor a learner with all its data, or is loading a snapshot.
-    pub is_resyncing: bool,
+    pub condition: Condition,
     /// The last term that began with a transfer of leadership.
     pub transferred_term: u64,
-    /// The group was recovered without this replica, so the replica has halted.
-    pub is_superseded: bool,
     /// Log writes to the local disk are stalled.
     pub is_disk_stalled: bool,
     pub is_commit_stalled: bool,
@@ -129,6 +126,14 @@ pub struct ReplicaState {
     /// The log index that started a large key-value operation, while that operation is still being applied in pieces.
     pub keys_in_flight: Option<u64>,
     pub health: Health,
+}
+
+impl ReplicaState {
+    /// Returns whether the replica has all its data, and stores new entries.
+    #[must_use]
+    pub fn has_caught_up(&self) -> bool {
+        self.condition.can_serve() && !self.health.is_held_up
+    }
 }
 
 /// The part of [`ReplicaState`] that rarely changes. Watching it avoids a wake-up for every log entry.

@@ -349,7 +349,7 @@ impl Caller {
             Denial::InvalidToken if !state.in_touch => {
                 Status::failed_precondition("this node does not know the token, and has no leader")
             }
-            Denial::InvalidToken if state.is_resyncing || state.applied == 0 => {
+            Denial::InvalidToken if !state.has_caught_up() || state.applied == 0 => {
                 Status::failed_precondition("this node does not know the token, and has not caught up")
             }
             denial => {

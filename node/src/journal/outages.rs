@@ -4,10 +4,10 @@ use raftdeck_diagnosis::{Kind, Tracker};
 use raftdeck_platform::clock::wall_ms;
 use raftdeck_raft::{GroupId, Observation, Raft, RoleKind, Term};
 use raftdeck_replica::{
-    group::Event,
-    status::{awaited_voters, standing},
+    group::{Event, Replica},
+    status::awaited_voters,
 };
-use raftdeck_shared::wire::{JournalRecord, LeaderGap, LinkState, Problem, Standing};
+use raftdeck_shared::wire::{JournalRecord, LeaderGap, LinkState, Problem};
 
 use crate::context::NodeContext;
 
@@ -94,12 +94,13 @@ impl Outages {
 
 /// Records that the leader has just taken the vote from a member with a new data directory, if it has. Every voter
 /// does this, so that the record outlasts the leader's machine.
-pub(crate) fn record_lost_directory(context: &NodeContext, raft: &Raft, events: &[Event]) {
+pub(crate) fn record_lost_directory(context: &NodeContext, replica: &Replica, events: &[Event]) {
+    let raft = replica.raft();
     let begins_change = |event: &Event| match event {
         Event::Core(observed, _) => matches!(observed.what, Observation::MembershipChanged { joint: true, .. }),
         _ => false,
     };
-    if !events.iter().any(begins_change) || standing(raft) != Standing::Voter {
+    if !events.iter().any(begins_change) || !replica.condition().counts() {
         return;
     }
     for node in awaited_voters(raft).filter(|node| raft.membership().outgoing.contains(node)) {

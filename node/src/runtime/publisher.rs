@@ -7,13 +7,12 @@ use raftdeck_platform::telemetry::{
     latency::{Commits, Latencies},
     observer::Observer,
 };
-use raftdeck_raft::{GroupId, Index, RoleKind, Term, Witnessed};
+use raftdeck_raft::{Condition, GroupId, Index, RoleKind, Term, Wait, Witnessed};
 use raftdeck_replica::{
     group::{Event, Replica, bootstrap::BootstrapState},
     scheduler::{Response, Scheduler},
-    status::standing,
 };
-use raftdeck_shared::wire::{ClockCompared, Standing, observation::What};
+use raftdeck_shared::wire::{ClockCompared, observation::What};
 use tracing::{error, info, warn};
 
 use super::setup::Setup;
@@ -50,8 +49,7 @@ struct Published {
     files: Option<RecordedFiles>,
     /// The index and term of the membership entry last given to the outbox.
     membership: Option<(Index, Option<Term>)>,
-    is_second_copy: bool,
-    is_superseded: bool,
+    condition: Condition,
     witnessed: Witnessed,
 }
 
@@ -79,7 +77,7 @@ impl Publisher {
                 self.publish_cluster(replica, inbox, outbox);
             }
         }
-        record_lost_directory(&self.setup.context, replica.raft(), &events);
+        record_lost_directory(&self.setup.context, replica, &events);
         self.observer.record_events(
             replica.group(),
             Duration::from_millis(self.setup.context.cluster.timing.tick_ms),
@@ -103,10 +101,8 @@ impl Publisher {
             leader: raft.leader(),
             term: raft.term().0,
             in_touch: raft.has_recent_contact(),
-            is_resyncing: !matches!(standing(raft), Standing::Voter | Standing::Learner)
-                || scheduler.health().is_held_up,
+            condition: replica.condition(),
             transferred_term: self.outages.transferred_term,
-            is_superseded: raft.is_superseded(),
             is_disk_stalled: replica.progress().stalled_nodes().any(|node| node == raft.id()),
             is_commit_stalled: replica.progress().commit_stalled_ms().is_some(),
             is_wiped,
@@ -165,16 +161,15 @@ impl Publisher {
 
     /// Logs when the replica halts, and when this node's clock starts or stops disagreeing with the others.
     fn log_changes(&mut self, replica: &Replica) {
-        let raft = replica.raft();
-        if raft.is_second_copy() && !self.published.is_second_copy {
-            self.published.is_second_copy = true;
+        let condition = replica.condition();
+        let before = std::mem::replace(&mut self.published.condition, condition);
+        if condition.waits_for() == Some(Wait::Operator) && before.waits_for() != Some(Wait::Operator) {
             error!("this replica is a second copy of its group: it keeps its data and halts; {EXPORT_FIRST}");
             if replica.group() == GroupId::FIRST {
                 self.setup.context.bootstrap_state.send_replace(BootstrapState::of(replica));
             }
         }
-        let was_superseded = std::mem::replace(&mut self.published.is_superseded, raft.is_superseded());
-        if raft.is_superseded() && !was_superseded {
+        if condition.predates_recovery() && !before.predates_recovery() {
             warn!(
                 "this replica is from before a recovery, and has stopped serving; if its node was removed, {EXPORT_FIRST}"
             );

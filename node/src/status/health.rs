@@ -19,7 +19,7 @@ pub(crate) fn readiness(context: &GroupContext) -> Result<(), String> {
         return Err("the node is stopping".into());
     }
     // A superseded replica knows no leader either, but gets a more specific error below.
-    if replica_state.leader.is_none() && !replica_state.is_superseded {
+    if replica_state.leader.is_none() && !replica_state.condition.predates_recovery() {
         return Err("no leader is known".into());
     }
     check_replica(&replica_state)?;
@@ -39,13 +39,13 @@ pub(crate) fn readiness(context: &GroupContext) -> Result<(), String> {
 
 /// Checks whether one replica can serve clients.
 fn check_replica(state: &ReplicaState) -> Result<(), &'static str> {
-    if state.is_superseded {
+    if state.condition.predates_recovery() {
         Err("the replica is from before a recovery")
     } else if !state.in_touch {
         Err("there is no contact with the leader, or with a majority")
     } else if state.health.is_held_up {
         Err("the replica stores no entries until it has disk space, or has loaded a snapshot")
-    } else if state.is_resyncing {
+    } else if !state.condition.can_serve() {
         Err("the replica is resyncing, and does not count toward the quorum yet")
     } else if state.is_disk_stalled {
         Err("a write to the log has taken too long")

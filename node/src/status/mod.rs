@@ -76,9 +76,9 @@ impl GroupContext {
             let queries = self.handles.iter().map(|handle| {
                 let bootstrap_state = bootstrap_state.clone();
                 handle.query(move |replica, _| wire::GroupStatus {
-                    emptied: bootstrap_state
-                        .as_ref()
-                        .is_some_and(|bootstrap_state| bootstrap_state.is_emptied(replica)),
+                    emptied: bootstrap_state.as_ref().is_some_and(|state| {
+                        replica.condition().must_be_filled(state.may_bootstrap_group(replica.group()))
+                    }),
                     wanted_generation: bootstrap_state
                         .map_or(0, |bootstrap_state| bootstrap_state.lineage.generation(replica.group())),
                     ..group_status(replica)

@@ -26,11 +26,11 @@ use raftdeck_platform::{clock::wall_ms, cluster_time};
 use raftdeck_raft::{Index, NodeId, RoleKind};
 use raftdeck_replica::{
     group::Replica,
-    status::{add_statistics, awaited_voters, named_queues, standing},
+    status::{add_statistics, awaited_voters, named_queues},
 };
 use raftdeck_shared::{
     cluster::{Address, BUILT_IN_HANDLERS},
-    wire::{Downtime, Latency, LinkState, Problem, ProblemCause, QueueStatus, Standing},
+    wire::{Downtime, Latency, LinkState, Problem, ProblemCause, QueueStatus},
 };
 use raftdeck_types::duration::millis;
 use raftdeck_users::Users;
@@ -215,7 +215,10 @@ async fn node_sample(source: &Source, set_aside_bytes: u64, crashes: &[Downtime]
         reload_error: context.reloader.error(),
         unavailable_handlers: context.unavailable_handlers.borrow().clone(),
         is_removed: *context.is_removed.borrow(),
-        is_superseded: source.groups.iter().any(|group| group.handle.replica_state().borrow().is_superseded),
+        predates_recovery: source
+            .groups
+            .iter()
+            .any(|group| group.handle.replica_state().borrow().condition.predates_recovery()),
         has_faults: !context.faults.active().is_empty(),
     })
 }
@@ -317,11 +320,7 @@ fn replica_sample(context: &GroupContext, replica: &Replica, woke_at: Option<Ins
         is_transferred: transferred_term == raft.term().0,
         commit: raft.commit().0,
         is_out_of_touch: !raft.has_recent_contact() && raft.membership().contains(context.node),
-        is_resyncing: standing(raft) == Standing::Resyncing,
-        is_rolled_back: raft.is_rolled_back(),
-        is_superseded: raft.is_superseded(),
-        is_second_copy: raft.is_second_copy(),
-        is_corrupt: health.is_corrupt,
+        condition: replica.condition(),
         corrupt_records: health.corrupt_records,
         jobs_deleted_early: health.jobs_deleted_early,
         oversized_snapshot_bytes: health.oversized_snapshot_bytes,

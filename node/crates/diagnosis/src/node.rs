@@ -52,7 +52,7 @@ pub struct NodeSample {
     pub unavailable_handlers: BTreeMap<String, String>,
     pub is_removed: bool,
     /// Whether one of the node's replicas predates a recovery of its group.
-    pub is_superseded: bool,
+    pub predates_recovery: bool,
     pub has_faults: bool,
 }
 
@@ -71,7 +71,7 @@ impl NodeSample {
     pub fn problems(&self) -> Vec<Problem> {
         if self.is_removed {
             let mut detail = "was removed from the cluster, and has stopped serving".to_owned();
-            if self.is_superseded {
+            if self.predates_recovery {
                 detail += "; it is from before a recovery, and may have jobs that the cluster lacks";
             }
             return vec![Kind::Removed.problem(self.node, detail)];

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use raftdeck_raft::{Condition, Wait};
 use raftdeck_shared::wire::{MB, Problem, problem::Fix};
 
 use crate::{Kind, capacity::Resource};
@@ -36,13 +37,7 @@ pub struct ReplicaSample {
     pub commit: u64,
     /// Whether the replica has lost contact with the leader or, if it is the leader, with a majority.
     pub is_out_of_touch: bool,
-    pub is_resyncing: bool,
-    /// Whether a peer has shown that the replica lacks entries that it had flushed.
-    pub is_rolled_back: bool,
-    pub is_second_copy: bool,
-    /// Whether the group was recovered without this replica.
-    pub is_superseded: bool,
-    pub is_corrupt: bool,
+    pub condition: Condition,
     pub corrupt_records: usize,
     /// The size of a snapshot that the replica needs but has no disk space for.
     pub oversized_snapshot_bytes: Option<u64>,
@@ -180,23 +175,21 @@ fn held(sample: &ReplicaSample) -> Option<Problem> {
 }
 
 fn lost_data(sample: &ReplicaSample) -> Option<Problem> {
-    if sample.is_second_copy {
-        return Some(Kind::SecondCopy.problem(sample.node, "halted: it has a second copy of its group"));
-    }
-    if sample.is_superseded {
-        return Some(Kind::Resyncing.problem(sample.node, "is from before a recovery, and waits for a snapshot"));
-    }
-    if sample.is_rolled_back {
-        let detail = "has gone back in time, as after a restore of its machine, and does not vote until it is resynced";
-        return Some(Kind::RolledBack.problem(sample.node, detail));
-    }
-    sample
-        .is_resyncing
-        .then(|| Kind::Resyncing.problem(sample.node, "lacks data, and has no vote until it has caught up"))
+    let (kind, detail) = match sample.condition.waits_for()? {
+        Wait::Operator => (Kind::SecondCopy, "halted: it has a second copy of its group"),
+        Wait::NewGeneration => (Kind::Resyncing, "is from before a recovery, and waits for a snapshot"),
+        Wait::Confirmation => (
+            Kind::RolledBack,
+            "has gone back in time, as after a restore of its machine, and does not vote until it is resynced",
+        ),
+        Wait::Data => (Kind::Resyncing, "lacks data, and has no vote until it has caught up"),
+        Wait::Leader | Wait::Membership => return None,
+    };
+    Some(kind.problem(sample.node, detail))
 }
 
 fn corrupt(sample: &ReplicaSample) -> Option<Problem> {
-    if sample.is_corrupt {
+    if sample.condition.needs_new_database() {
         return Some(Kind::Corrupt.problem(sample.node, "its state database is corrupt, and waits for a resync"));
     }
     let count = sample.corrupt_records;

@@ -91,9 +91,7 @@ impl Reconciler {
         let responsive = || {
             raft.followers().filter(|(_, view)| view.last_contact_ticks_ago.is_some_and(|ticks| ticks <= silent_ticks))
         };
-        let ready = responsive().filter(|(_, view)| {
-            !view.damaged && !view.needs_snapshot && view.matched >= previous_commit.max(raft.log().membership_index())
-        });
+        let ready = responsive().filter(|(_, view)| view.holds(previous_commit.max(raft.log().membership_index())));
         let ready: BTreeSet<NodeId> = ready.map(|(node, _)| node).chain([raft.id()]).collect();
         let current = raft.membership();
         let wanted = wanted_voters(row, current);

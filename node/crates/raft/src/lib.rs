@@ -76,6 +76,7 @@
 //! `docs/design/raft-pitfalls.md` lists bugs found in other implementations, and our tests against each of them.
 
 mod archive;
+mod condition;
 mod config;
 mod damage;
 mod election;
@@ -113,6 +114,7 @@ mod witness;
 
 pub use self::{
     archive::Archive,
+    condition::{Condition, Database, Wait},
     config::{Config, Restart},
     ids::{ReadId, ReadRound, StorageId, WriteSeq},
     log::{Entry, EntryKind, Log, LogStart},

@@ -28,6 +28,14 @@ pub struct PeerView {
     pub snapshot_offset: Option<u64>,
 }
 
+impl PeerView {
+    /// Returns whether the follower has all its data, and can be relied on for the log up to `index`.
+    #[must_use]
+    pub fn holds(&self, index: Index) -> bool {
+        !self.damaged && !self.needs_snapshot && self.matched >= index
+    }
+}
+
 impl Raft {
     #[must_use]
     pub fn id(&self) -> NodeId {

@@ -4,7 +4,7 @@ use std::{cmp::Reverse, collections::BTreeSet};
 
 use raftdeck_jobs::{HandlerStatistics, JobState, Jobs, Name, QueueCounts};
 use raftdeck_placement::{State, Table, report};
-use raftdeck_raft::{Index, NodeId, PeerView, Raft, RoleKind, Sending};
+use raftdeck_raft::{Condition, Index, NodeId, PeerView, Raft, RoleKind, Sending, Wait};
 use raftdeck_shared::wire::{self, Standing};
 
 use crate::{
@@ -53,6 +53,7 @@ impl BusiestQueues {
 #[must_use]
 pub fn group_status(replica: &Replica) -> wire::GroupStatus {
     let raft = replica.raft();
+    let condition = replica.condition();
     let state = replica.machine().service();
     let membership = raft.membership();
     let report = report(raft, &state.placement);
@@ -62,18 +63,18 @@ pub fn group_status(replica: &Replica) -> wire::GroupStatus {
         term: raft.term().0,
         leader: raft.leader().map_or(0, |node| node.0),
         in_touch: raft.has_recent_contact(),
-        lacks_state: raft.lacks_state(),
+        lacks_state: !condition.has_state(),
         commit: raft.commit().0,
         last: raft.log().last().0.0,
         voters: membership.voters.union(&membership.outgoing).map(|node| node.0).collect(),
         joining: joining.iter().map(|node| node.0).collect(),
         leaving: membership.outgoing.difference(&membership.voters).map(|node| node.0).collect(),
         learners: membership.learners.keys().map(|node| node.0).collect(),
-        damaged: !raft.is_intact() || is_halted(raft),
-        standing: standing(raft).into(),
+        damaged: !condition.may_lead(),
+        standing: standing(condition).into(),
         last_term: raft.log().last().1.0,
         generation: raft.origin().generation,
-        second_copy: raft.is_second_copy(),
+        second_copy: condition.waits_for() == Some(Wait::Operator),
         stalled_nodes: replica.progress().stalled_nodes().map(|node| node.0).collect(),
         commit_stalled_ms: replica.progress().commit_stalled_ms().unwrap_or(0),
         live_jobs: state.jobs.live_count() as u64,
@@ -82,12 +83,6 @@ pub fn group_status(replica: &Replica) -> wire::GroupStatus {
         has_moved: report.is_some_and(|report| report.has_moved),
         ..Default::default()
     }
-}
-
-/// Returns whether a replica has halted, because its group was bootstrapped twice or was recovered without it. It then
-/// cannot be part of any majority.
-fn is_halted(raft: &Raft) -> bool {
-    raft.is_second_copy() || raft.is_superseded()
 }
 
 /// Adds the placement table to a status that has all groups.
@@ -126,6 +121,7 @@ pub fn replica_status(
         wire::QueueStatus::new(String::new(), false, |state| jobs.total_counts().get(state) - listed_jobs(state));
     let listed_queues = queues.iter().filter(|queue| queue.counts.iter().any(|&jobs| jobs > 0)).count();
     let raft = replica.raft();
+    let condition = replica.condition();
     let machine = replica.machine();
     let log = raft.log();
     let (last, last_term) = log.last();
@@ -166,10 +162,10 @@ pub fn replica_status(
         state_hash: machine.state_hash(),
         voters: raft.membership().voters.union(&raft.membership().outgoing).map(|n| n.0).collect(),
         membership: Some(membership::to_wire(raft.membership())),
-        damaged: !raft.is_intact() || is_halted(raft),
-        standing: standing(raft).into(),
+        damaged: !condition.may_lead(),
+        standing: standing(condition).into(),
         generation: raft.origin().generation,
-        second_copy: raft.is_second_copy(),
+        second_copy: condition.waits_for() == Some(Wait::Operator),
         stalled_nodes: replica.progress().stalled_nodes().map(|node| node.0).collect(),
         commit_stalled_ms: replica.progress().commit_stalled_ms().unwrap_or(0),
         clock_ahead_ms: replica.clock_off_by_ms(),
@@ -238,25 +234,15 @@ pub fn named_queues<'a>(jobs: &Jobs, names: impl Iterator<Item = &'a Name>) -> V
     names.map(|name| queue(jobs, name, &jobs.queue_counts(name))).collect()
 }
 
-/// Returns what a replica is to its group. Readiness, the metrics, the diagnosis and all lists of nodes go by this.
-#[must_use]
-pub fn standing(raft: &Raft) -> Standing {
-    let membership = raft.membership();
-    let node = raft.id();
-    if is_halted(raft) {
-        Standing::Halted
-    } else if !raft.is_intact() {
-        Standing::Resyncing
-    } else if raft.log().last().0 == Index(0) {
-        if raft.leader().is_some() { Standing::Resyncing } else { Standing::Empty }
-    } else if !membership.contains(node) {
-        Standing::Outside
-    } else if !membership.admits(node, raft.storage()) || awaited_voters(raft).any(|awaited| awaited == node) {
-        Standing::Resyncing
-    } else if membership.is_voter(node) {
-        Standing::Voter
-    } else {
-        Standing::Learner
+/// Returns what a replica is to its group. The metrics and all lists of nodes go by this.
+fn standing(condition: Condition) -> Standing {
+    match condition.waits_for() {
+        Some(Wait::Operator | Wait::NewGeneration) => Standing::Halted,
+        Some(Wait::Confirmation | Wait::Data) => Standing::Resyncing,
+        Some(Wait::Leader) => Standing::Empty,
+        Some(Wait::Membership) => Standing::Outside,
+        None if condition.counts() => Standing::Voter,
+        None => Standing::Learner,
     }
 }
 

@@ -155,7 +155,7 @@ impl Backup {
             Ok(sealed) => Ok(sealed),
             // The corruption may be confined to an index or the free list, both of which a copy rebuilds.
             Err(RequestError::Refused(Refused::NotNow(_)))
-                if self.context.handle.replica_state().borrow().health.is_corrupt =>
+                if self.context.handle.replica_state().borrow().condition.needs_new_database() =>
             {
                 self.copy().await?;
                 Ok(Arc::new(self.on_disk(backup::seal).await?.0))

@@ -4,6 +4,9 @@ use raftdeck_diagnosis::{
     node::{NodeSample, is_expired_certificate},
     replica::{FollowerSample, ReplicaHistory, ReplicaSample},
 };
+use raftdeck_raft::{
+    Config, Damage, Database, HardState, Index, LogStart, Membership, NodeId, Raft, Restart, StorageId, Term,
+};
 use raftdeck_shared::wire::{DiskSpace, ProblemCause};
 
 use super::kinds;
@@ -163,30 +166,44 @@ fn a_new_leader_is_not_cut_off_before_its_first_replies() {
     assert_eq!(kinds(&history.problems(&elected)), [Kind::CutOff]);
 }
 
+/// Returns the core of a voter whose disk has this damage.
+fn voter(damage: Option<Damage>) -> Raft {
+    let membership = Membership::from_voters([1, 2, 3].map(NodeId));
+    let found = Restart {
+        hard: HardState { term: Term(1), voted_for: None, damage },
+        start: LogStart { index: Index(5), term: Term(1), membership },
+        applied: Index(5),
+        entries: Vec::new(),
+    };
+    Raft::new(Config::new(NodeId(1), StorageId(1), Membership::default(), 1), found)
+}
+
+fn of_condition(raft: &Raft, database: Database) -> Vec<Kind> {
+    of_replica(&ReplicaSample { condition: raft.condition(database), ..ReplicaSample::default() })
+}
+
 #[test]
 fn resync() {
-    assert_eq!(of_replica(&ReplicaSample { is_resyncing: true, ..ReplicaSample::default() }), [Kind::Resyncing]);
+    let raft = voter(Some(Damage { until: Index(9), term: Term(1) }));
+    assert_eq!(of_condition(&raft, Database::Sound), [Kind::Resyncing]);
 }
 
 #[test]
 fn rolled_back() {
-    assert_eq!(
-        of_replica(&ReplicaSample { is_rolled_back: true, is_resyncing: true, ..ReplicaSample::default() }),
-        [Kind::RolledBack]
-    );
+    let raft = voter(Some(Damage { until: Index(9), term: Damage::UNKNOWN_TERM }));
+    assert_eq!(of_condition(&raft, Database::Sound), [Kind::RolledBack]);
 }
 
 #[test]
 fn second_copy() {
-    assert_eq!(
-        of_replica(&ReplicaSample { is_second_copy: true, is_resyncing: true, ..ReplicaSample::default() }),
-        [Kind::SecondCopy]
-    );
+    let mut raft = voter(Some(Damage { until: Index(9), term: Term(1) }));
+    raft.halt_as_second_copy();
+    assert_eq!(of_condition(&raft, Database::Sound), [Kind::SecondCopy]);
 }
 
 #[test]
 fn corrupt_database() {
-    assert_eq!(of_replica(&ReplicaSample { is_corrupt: true, ..ReplicaSample::default() }), [Kind::Corrupt]);
+    assert_eq!(of_condition(&voter(None), Database::Corrupt), [Kind::Corrupt]);
 }
 
 #[test]

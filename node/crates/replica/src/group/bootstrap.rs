@@ -88,12 +88,10 @@ impl BootstrapState {
         }
     }
 
-    /// Returns whether a replica has no entries and may not help to bootstrap its group.
+    /// Returns whether this node may help to bootstrap a group. Nobody does that for a group that was recovered.
     #[must_use]
-    pub fn is_emptied(&self, replica: &Replica) -> bool {
-        let raft = replica.raft();
-        let was_recovered = self.lineage.generation(replica.group()) > 0;
-        raft.log().last().0 == Index(0) && (!self.may_bootstrap || raft.is_damaged() || was_recovered)
+    pub fn may_bootstrap_group(&self, group: GroupId) -> bool {
+        self.may_bootstrap && self.lineage.generation(group) == 0
     }
 }
 

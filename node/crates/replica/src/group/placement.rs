@@ -46,7 +46,7 @@ pub fn has_moved_away(replica: &Replica, table: &Table) -> bool {
     let is_abandoned = raft.log().last().0 > Index(0) && !raft.has_recent_contact() && replica.unanswered() == 0;
     // After a recovery and a restart, the table may not list the only voter yet, and that voter has the only copy. A
     // damaged replica is different: it may just have lost the entries of its move.
-    if is_only_voter(replica) && !raft.is_superseded() && !raft.is_damaged() {
+    if is_only_voter(replica) && replica.condition().has_whole_log() {
         return false;
     }
     // Ignore a copy of the table that is older than the row that placed the replica here.
@@ -56,7 +56,7 @@ pub fn has_moved_away(replica: &Replica, table: &Table) -> bool {
 /// Returns whether a replica that has moved away may hold the only copy of some entries. If so, we set its data aside.
 #[must_use]
 pub fn may_be_only_copy(replica: &Replica) -> bool {
-    replica.raft().is_superseded() || is_only_voter(replica)
+    replica.condition().predates_recovery() || is_only_voter(replica)
 }
 
 /// Returns whether this replica forms a majority on its own.
@@ -76,7 +76,7 @@ pub fn is_forgotten(replica: &Replica, table: Epoch) -> bool {
     // it does not continue from our row, or if our row does not match that membership.
     let contradicts_row = |members: &Membership| row.as_ref().is_some_and(|row| !voters_match_row(row, members));
     let mut with_our_vote = [raft.membership(), committed].into_iter().filter(|members| members.is_voter(raft.id()));
-    !raft.is_superseded() && with_our_vote.any(|members| has_lost_row || contradicts_row(members))
+    !replica.condition().predates_recovery() && with_our_vote.any(|members| has_lost_row || contradicts_row(members))
 }
 
 /// Returns whether the voters match the row, before or after its move. Only a recovered table can cause a mismatch.

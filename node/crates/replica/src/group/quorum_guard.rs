@@ -112,8 +112,7 @@ impl Pending {
         let mut healthy = BTreeSet::from([raft.id()]);
         for (node, view) in raft.followers() {
             let has_responded = view.read_round >= self.round;
-            let keeps_up = view.matched >= self.commit && !view.damaged && !view.needs_snapshot;
-            if has_responded && keeps_up {
+            if has_responded && view.holds(self.commit) {
                 healthy.insert(node);
             }
         }

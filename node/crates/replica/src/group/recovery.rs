@@ -8,7 +8,9 @@
 //! When group 1 itself is recovered, it cannot take the first step, so its table changes in the second.
 
 use raftdeck_placement::{ConfigChange, Group, Lineage, Op, PER_GENERATION, Recovery, StoredConfig};
-use raftdeck_raft::{Damage, GroupId, Index, Learner, LogStart, Membership, Origin, Raft, StorageId, Term, Write};
+use raftdeck_raft::{
+    Damage, GroupId, Index, Learner, LogStart, Membership, Origin, Raft, StorageId, Term, Wait, Write,
+};
 use raftdeck_shared::{cluster::ClusterSettings, identity::Role};
 use raftdeck_state_machine::Call;
 use raftdeck_users::{Grant, Users};
@@ -68,6 +70,7 @@ impl RecoveryRequest {
     /// Returns the reason why the request is refused.
     pub fn check(&self, replica: &Replica, lineage: &Lineage) -> Result<(), Refused> {
         let raft = replica.raft();
+        let condition = replica.condition();
         let Recovery { group, generation, .. } = self.recovery;
         let refuse = |why: &str| Err(Refused::NotNow(format!("group {} {why}", group.0)));
         self.recovery.check_after(raft.origin().generation).map_err(|why| Refused::NotNow(why.to_string()))?;
@@ -77,13 +80,13 @@ impl RecoveryRequest {
             && self.source == Source::Replica
             && replica.progress().commit_stalled_ms().is_some();
         match self.source {
-            _ if raft.is_second_copy() => refuse("is a second copy on this node"),
+            _ if condition.waits_for() == Some(Wait::Operator) => refuse("is a second copy on this node"),
             _ if raft.has_recent_contact() && !is_stuck_leader => refuse("has a leader, and needs no recovery"),
             _ if group != GroupId::FIRST && !self.is_dry_run && lineage.generation(group) != generation => {
                 refuse(&format!("is to have generation {}, not {generation}", lineage.generation(group)))
             }
             Source::Empty if group == GroupId::FIRST => refuse("cannot begin empty: restore a backup"),
-            Source::Replica if raft.lacks_state() => refuse("has lost its state on this node"),
+            Source::Replica if !condition.has_state() => refuse("has lost its state on this node"),
             Source::Replica if raft.log().last().0 == Index(0) => refuse("has no entries on this node"),
             Source::Replica | Source::SetAside | Source::Empty => Ok(()),
         }

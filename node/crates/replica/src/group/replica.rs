@@ -28,8 +28,10 @@ mod sharing;
 
 use std::collections::{BTreeMap, VecDeque};
 
-use raftdeck_raft::{Config, Entry, Envelope, GroupId, Index, NodeId, Raft, Restart, Term, Witnessed, WriteSeq};
-use raftdeck_state_machine::{Feature, LogFormat, SessionCall};
+use raftdeck_raft::{
+    Condition, Config, Database, Entry, Envelope, GroupId, Index, NodeId, Raft, Restart, Term, Witnessed, WriteSeq,
+};
+use raftdeck_state_machine::{LogFormat, SessionCall};
 
 pub use self::admission::Prediction;
 pub(crate) use self::proposals::{COMMAND_CALLS_MAX, COMMAND_FULL_BYTES};
@@ -81,8 +83,7 @@ pub struct Replica {
     awaited: Vec<u64>,
     /// The bytes of the entries that were applied since the state database last took the changes.
     unwritten_entry_bytes: usize,
-    /// False after the state database has failed a write or a load.
-    is_state_usable: bool,
+    database: Database,
     /// The state that a snapshot or another replica has replaced.
     replaced: Option<Box<Machine>>,
     /// Messages that wait for a log write to become durable.
@@ -148,7 +149,7 @@ impl Replica {
             unapplied: VecDeque::new(),
             awaited: Vec::new(),
             unwritten_entry_bytes: 0,
-            is_state_usable: true,
+            database: Database::Sound,
             replaced: None,
             held: VecDeque::new(),
             durable: WriteSeq(0),
@@ -245,8 +246,8 @@ impl Replica {
     }
 
     #[must_use]
-    pub fn support(&self, feature: Feature) -> Support {
-        self.support_of_format(feature.since())
+    pub fn condition(&self) -> Condition {
+        self.raft.condition(self.database)
     }
 
     /// Returns whether all nodes can read entries of this format.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use raftdeck_raft::{Body, Envelope, Index, NodeId, PeerView, Raft, Restart, RoleKind, Term};
+use raftdeck_raft::{Body, Condition, Envelope, Index, NodeId, PeerView, Raft, Restart, RoleKind, Term};
 use raftdeck_shared::{cluster::JobSettings, wire::DiskSpace};
 
 use super::{message::Message, request::Response, settings::Settings};
@@ -82,6 +82,10 @@ impl Context {
         next.now_ms = self.now_ms;
         next.output = Output { is_renewed: true, ..std::mem::take(&mut self.output) };
         next
+    }
+
+    pub(super) fn condition(&self) -> Condition {
+        self.replica.condition()
     }
 
     pub(super) fn raft(&self) -> &Raft {

@@ -61,7 +61,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use raftdeck_placement::{Reconciler, Table};
-use raftdeck_raft::{Body, Envelope, GroupId, Index, NodeId, Rejection, Restart, Witnessed, Write};
+use raftdeck_raft::{Body, Database, Envelope, GroupId, Index, NodeId, Rejection, Restart, Witnessed, Write};
 use raftdeck_shared::{cluster::JobSettings, wire::DiskSpace};
 use raftdeck_state_machine::LogFormat;
 
@@ -148,8 +148,6 @@ pub struct Health {
     pub corrupt_records: usize,
     /// Records that were rewritten from a peer's copy.
     pub repaired_records: u64,
-    /// The state database is corrupt beyond single records.
-    pub is_corrupt: bool,
     /// The replica cannot store entries until it gets a snapshot or more disk space.
     pub is_held_up: bool,
     /// The size of a snapshot that this follower needs but has no room for.
@@ -390,7 +388,7 @@ impl Scheduler {
             Message::Copy(record, copy) => self.repairs.copy_received(peer, record, copy),
             Message::ResyncWanted { asked_ms } => {
                 // If our own state is corrupt, we cannot resync the follower, and we may need the follower's copies.
-                if !self.resync.is_corrupt() && self.repairs.is_empty() {
+                if !self.cx.condition().needs_new_database() && self.repairs.is_empty() {
                     self.grants.request_received(&mut self.cx, &mut self.sending, peer, asked_ms);
                 }
             }
@@ -447,11 +445,11 @@ impl Scheduler {
                 self.receiving.installed(cx);
                 self.database_replaced();
             }
-            StateDone::Rewritten if !cx.replica.is_state_usable() => {
+            StateDone::Rewritten if !cx.condition().can_use_database() => {
                 self.to_replace.get_or_insert(Reason::Rewritten);
             }
             StateDone::Rewritten => {
-                self.resync.rewritten();
+                self.resync.rewritten(cx);
                 self.scrubbing = Scrubbing::default();
             }
             StateDone::Corrupt(error, access) => self.found_corruption(error, access),
@@ -477,7 +475,7 @@ impl Scheduler {
                     self.handover.transfer_leadership(cx, "it cannot make a snapshot");
                 }
                 if is_structural {
-                    self.resync.note_corruption(error);
+                    self.resync.note_corruption(cx, error);
                 }
             }
             FileDone::ChunkRead { to, id, chunk } => self.sending.chunk_read(cx, to, id, chunk),
@@ -498,10 +496,10 @@ impl Scheduler {
             (StorageError::CorruptRecord(record, _), Access::Background) => {
                 self.repairs.add_all(&mut self.cx, [record]);
             }
-            (error, Access::Background) => self.resync.note_corruption(error),
+            (error, Access::Background) => self.resync.note_corruption(&mut self.cx, error),
             (error, Access::Write | Access::Load) => {
-                self.cx.replica.set_state_unusable();
-                self.resync.note_corruption(error);
+                self.cx.replica.set_database(Database::Failed);
+                self.resync.note_corruption(&mut self.cx, error);
             }
         }
     }
@@ -511,7 +509,7 @@ impl Scheduler {
         self.sending.database_replaced(&mut self.cx);
         self.repairs.database_replaced(&mut self.cx);
         self.scrubbing = Scrubbing::default();
-        self.resync = Resync::default();
+        self.resync.database_replaced(&mut self.cx);
     }
 }
 
@@ -567,7 +565,6 @@ impl Scheduler {
         Health {
             corrupt_records: self.repairs.len(),
             repaired_records: self.repairs.repaired,
-            is_corrupt: self.resync.is_corrupt(),
             is_held_up: self.receiving.is_active() || self.space_guard.is_dropping_appends(&self.cx),
             oversized_snapshot_bytes: self.receiving.oversized_snapshot_bytes(&self.cx),
             stuck_follower: self.sending.stuck_follower(&self.cx),

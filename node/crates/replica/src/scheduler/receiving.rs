@@ -142,7 +142,7 @@ impl Receiving {
     pub(super) fn supervise(&mut self, cx: &mut Context) {
         let (Some(transfer), None) = (&mut self.transfer, &self.installation) else { return };
         // We no longer need the snapshot if we have caught up, for example from another leader that had the entries.
-        if cx.raft().commit() >= transfer.meta.start.index && !cx.raft().lacks_state() {
+        if cx.raft().commit() >= transfer.meta.start.index && cx.condition().has_state() {
             cx.replica.raft_mut().snapshot_refused(transfer.meta.id());
             self.tasks = [FileTask::Discard].into();
             self.transfer = None;
@@ -198,7 +198,7 @@ impl Receiving {
     pub(super) fn next_state_task(&mut self, cx: &Context) -> Option<StateTask> {
         let Some(Installation::Verified { is_set_aside, .. }) = &mut self.installation else { return None };
         // The group was recovered without this replica, so it may hold the only copy of some entries. Keep a copy.
-        if cx.raft().is_superseded() && !*is_set_aside {
+        if cx.condition().predates_recovery() && !*is_set_aside {
             *is_set_aside = true;
             return Some(copy_aside(cx));
         }
@@ -242,7 +242,7 @@ impl Receiving {
             && cx.persisted > Index(0)
             && raft.may_drop_state()
             && raft.has_recent_contact()
-            && !raft.is_superseded()
+            && !cx.condition().predates_recovery()
     }
 }
 

@@ -9,7 +9,7 @@
 
 use std::collections::BTreeMap;
 
-use raftdeck_raft::{Index, NodeId, Term};
+use raftdeck_raft::{Database, Index, NodeId, Term};
 use tracing::{debug, info, warn};
 
 use super::{context::Context, message::Message, replacement::Reason, sending::Sending};
@@ -48,19 +48,28 @@ pub(super) struct Resync {
 }
 
 impl Resync {
-    pub(super) fn note_corruption(&mut self, error: StorageError) {
+    pub(super) fn note_corruption(&mut self, cx: &mut Context, error: StorageError) {
         if self.corruption.is_none() {
             warn!("{error}; this state database must be replaced");
             self.corruption = Some(error);
         }
+        self.report(cx);
     }
 
-    pub(super) fn is_corrupt(&self) -> bool {
-        self.corruption.is_some() || self.overdue.is_some()
+    pub(super) fn set_overdue(&mut self, cx: &mut Context, record: Option<Record>) {
+        self.overdue = record;
+        self.report(cx);
     }
 
-    pub(super) fn set_overdue(&mut self, record: Option<&Record>) {
-        self.overdue = record.cloned();
+    pub(super) fn database_replaced(&mut self, cx: &mut Context) {
+        *self = Resync::default();
+        self.report(cx);
+    }
+
+    /// Updates the replica's condition.
+    fn report(&self, cx: &mut Context) {
+        let is_corrupt = self.corruption.is_some() || self.overdue.is_some();
+        cx.replica.set_database(if is_corrupt { Database::Corrupt } else { Database::Sound });
     }
 
     /// Returns a reason to rebuild the state locally, if the state is blocking progress and the log is complete.
@@ -73,7 +82,7 @@ impl Resync {
         {
             return Some(Reason::Rebuild(StorageError::Corrupt(format!("no other replica has {record}"))));
         }
-        if cx.replica.is_state_usable() { None } else { self.corruption.take().map(Reason::Rebuild) }
+        if cx.condition().can_use_database() { None } else { self.corruption.take().map(Reason::Rebuild) }
     }
 
     /// Returns the task that rewrites the corrupt database, once we have waited long enough for the leader's consent.
@@ -90,7 +99,7 @@ impl Resync {
         } else {
             // The digests of the live jobs let a rewrite get past their unreadable rows. Listing all jobs is slow, so
             // the first attempt skips it.
-            if cx.replica.is_state_usable() {
+            if cx.condition().can_use_database() {
                 live.extend(cx.replica.machine().service().jobs.live().map(|job| (job.id, job.digest())));
             }
             let pause_ms = (age_ms / 2).max(REWRITE_AFTER_TIMEOUTS * cx.election_ms()).min(REWRITE_PAUSE_MS_MAX);
@@ -100,10 +109,11 @@ impl Resync {
         Some(StateTask::Rewrite { bytes_max: cx.spare_disk_bytes(), live, accepts_read_errors })
     }
 
-    pub(super) fn rewritten(&mut self) {
+    pub(super) fn rewritten(&mut self, cx: &mut Context) {
         info!("rewrote the corrupt state database; records that it has lost are repaired from the peers");
         self.corruption = None;
         self.first_rewrite_ms = None;
+        self.report(cx);
     }
 
     /// Records the leader's grant, unless it answers an outdated request.
@@ -116,7 +126,8 @@ impl Resync {
     /// Asks the leader for a resync if we need one. Returns the reason for the replacement once the leader agrees.
     pub(super) fn ask_leader(&mut self, cx: &mut Context) -> Option<Reason> {
         let granted_in = self.granted_in.take();
-        if !self.is_corrupt() || cx.leads() || cx.raft().is_superseded() {
+        let condition = cx.condition();
+        if !condition.needs_new_database() || condition.predates_recovery() || cx.leads() {
             return None;
         }
         let leader = cx.raft().leader()?;
@@ -165,9 +176,7 @@ impl Grants {
             if node == raft.id() {
                 return raft.log().durable() >= committed;
             }
-            cx.live_followers().any(|(other, view)| {
-                other == node && !view.damaged && !view.needs_snapshot && view.matched >= committed
-            })
+            cx.live_followers().any(|(other, view)| other == node && view.holds(committed))
         };
         let is_lost =
             |node: NodeId| node == follower || self.granted_ms.get(&node).is_some_and(|at_ms| is_recent(*at_ms));

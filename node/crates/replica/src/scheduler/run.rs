@@ -92,7 +92,8 @@ impl Scheduler {
         self.handover.distance.supervise(&mut self.cx);
         let unfit_reason = self.unfit_reason();
         let cx = &mut self.cx;
-        self.resync.set_overdue(self.repairs.overdue(cx));
+        let overdue = self.repairs.overdue(cx).cloned();
+        self.resync.set_overdue(cx, overdue);
         self.repairs.ask_peers(cx);
         self.sending.supervise(cx);
         self.state_writes.has_stuck_follower = self.sending.stuck_follower(cx).is_some();
@@ -109,7 +110,7 @@ impl Scheduler {
 
     /// Returns the reason why this node should not lead, if any.
     fn unfit_reason(&self) -> Option<&'static str> {
-        if self.resync.is_corrupt() {
+        if self.cx.condition().needs_new_database() {
             Some("its state database is corrupt")
         } else if self.handover.is_state_hanging(&self.cx) || self.sending.is_checkpoint_hanging(&self.cx) {
             Some("its state database hangs")
@@ -150,7 +151,7 @@ impl Scheduler {
     fn delays_log_writes(&self) -> bool {
         let replica = &self.cx.replica;
         // A replica that cannot write its state keeps serving its group while its log fits in memory.
-        let is_full = || !replica.is_state_usable() && replica.memory_use().reaches_percent(100);
+        let is_full = || !replica.condition().can_use_database() && replica.memory_use().reaches_percent(100);
         self.replacement.is_none()
             && !self.cx.leads()
             && (self.is_state_behind() || is_full())
@@ -209,7 +210,7 @@ impl Scheduler {
     /// Returns the most urgent state database task other than a write. Values that the next entry needs come first.
     fn next_other_task(&mut self) -> Option<StateTask> {
         let cx = &self.cx;
-        if !cx.replica.awaited().is_empty() && cx.replica.is_state_usable() && !self.repairs.blocks_apply() {
+        if !cx.replica.awaited().is_empty() && cx.condition().can_use_database() && !self.repairs.blocks_apply() {
             return Some(StateTask::LoadValues(cx.replica.awaited().to_vec()));
         }
         if !self.sending.uses_file()
@@ -226,7 +227,7 @@ impl Scheduler {
     /// Hands a task to the host, and marks its kind as in flight.
     fn begin(&mut self, task: Task) {
         if matches!(task, Task::State(StateTask::Write { .. })) {
-            let is_current = self.cx.replica.is_state_usable() && !self.receiving.is_installing();
+            let is_current = self.cx.condition().can_use_database() && !self.receiving.is_installing();
             assert!(is_current, "the changes in memory do not continue the state database");
         }
         let in_flight = match task {

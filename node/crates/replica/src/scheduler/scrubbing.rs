@@ -3,7 +3,6 @@
 //! configured rate.
 
 use raftdeck_raft::Index;
-use raftdeck_state_machine::Feature;
 
 use super::context::Context;
 use crate::storage::{state::scrub::Cursor, tasks::StateTask};
@@ -33,7 +32,7 @@ impl Scrubbing {
         }
         // If the step fails, the next pass begins after the usual pause.
         self.due_ms = cx.now_ms + PASS_PAUSE_MS;
-        let moves_payloads = cx.replica.machine().format().has(Feature::PayloadRows) && cx.replica.is_state_usable();
+        let moves_payloads = cx.condition().can_use_database();
         Some(StateTask::Scrub { from: std::mem::take(&mut self.cursor), bytes_max: STEP_BYTES, moves_payloads })
     }
 

@@ -94,7 +94,7 @@ impl SpaceGuard {
         // free space.
         let mut new = append.entries.iter().filter(|entry| log.term_at(entry.index) != Some(entry.term));
         let has_conflict = log.term_at(prev).is_some_and(|term| term != prev_term);
-        let will_be_rejected = has_conflict || is_probe || cx.raft().lacks_state();
+        let will_be_rejected = has_conflict || is_probe || !cx.condition().has_state();
         if will_be_rejected || !new.any(adds_data) {
             return false;
         }

@@ -73,7 +73,7 @@ impl StateWrites {
     /// When the next write is due; `None` if there is nothing to write or delete.
     pub(super) fn next_due_ms(&self, cx: &Context) -> Option<u64> {
         let has_changes = Index(cx.replica.machine().applied()) > cx.persisted;
-        if !cx.replica.is_state_usable() || (!has_changes && self.continue_at_ms.is_none()) {
+        if !cx.condition().can_use_database() || (!has_changes && self.continue_at_ms.is_none()) {
             return None;
         }
         Some(if self.has_large_changes(cx) { cx.now_ms } else { self.due_ms(cx) })
@@ -86,7 +86,7 @@ impl StateWrites {
         let delay_ms = if has_ticked { 0 } else { 2 * cx.settings.tick_ms };
         let is_due = cx.now_ms >= due_ms + delay_ms;
         let is_large = has_ticked && self.has_large_changes(cx);
-        if !cx.replica.is_state_usable() || !(is_due || is_large || cx.replica.is_state_behind()) {
+        if !cx.condition().can_use_database() || !(is_due || is_large || cx.replica.is_state_behind()) {
             return None;
         }
         let changes = cx.replica.take_changes(cx.persisted).map(Box::new);

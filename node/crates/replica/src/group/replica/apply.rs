@@ -1,7 +1,9 @@
 //! Carries out the consensus core's output: releases messages once their write is on disk, applies committed entries,
 //! and answers the requests that waited for those entries.
 
-use raftdeck_raft::{Cause, Entry, Index, MessageRefusal, Observation, Observed, RoleKind, SnapshotMeta, Term};
+use raftdeck_raft::{
+    Cause, Database, Entry, Index, MessageRefusal, Observation, Observed, RoleKind, SnapshotMeta, Term,
+};
 use raftdeck_state_machine::{Answer, Service};
 
 use super::{AwaitingFsync, Callers, Replica};
@@ -172,7 +174,7 @@ impl Replica {
         self.replaced = Some(Box::new(std::mem::replace(&mut self.machine, machine)));
         self.unapplied.clear();
         self.awaited.clear();
-        self.is_state_usable = true;
+        self.database = Database::Sound;
         self.unwritten_entry_bytes = 0;
         self.raft.set_origin(self.machine.service().placement.origin());
         let covered = self.waiting.extract_if(..=(index, Term(u64::MAX)), |_, _| true);

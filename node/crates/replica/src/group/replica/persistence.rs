@@ -2,7 +2,7 @@
 //! and takes back key values that were evicted from memory.
 
 use bytes::Bytes;
-use raftdeck_raft::{Entry, EntryKind, Index, LogStart};
+use raftdeck_raft::{Database, Entry, EntryKind, Index, LogStart};
 use raftdeck_state_machine::Service;
 
 use super::Replica;
@@ -61,21 +61,18 @@ impl Replica {
 
     /// Estimates the size of the next state database write. A small entry may change large records.
     pub(crate) fn next_write_bytes(&self) -> usize {
-        if self.is_state_usable {
+        if self.database != Database::Failed {
             self.unwritten_entry_bytes.max(self.machine.service().changed_bytes() as usize)
         } else {
             0
         }
     }
 
-    #[must_use]
-    pub fn is_state_usable(&self) -> bool {
-        self.is_state_usable
-    }
-
-    /// Marks the state database as unusable. Until a snapshot replaces it, the replica works from its log and memory.
-    pub fn set_state_unusable(&mut self) {
-        self.is_state_usable = false;
+    /// Records what the scheduler has found out about the state database. Only a snapshot ends a failure.
+    pub fn set_database(&mut self, database: Database) {
+        if self.database != Database::Failed {
+            self.database = database;
+        }
     }
 
     /// The values that must be read from the state database before the next entry is applied.

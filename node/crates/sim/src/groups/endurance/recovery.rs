@@ -138,7 +138,7 @@ impl EnduranceRun<'_> {
         let mut has_handed_over = false;
         self.load_until(LIGHT_JOB_BYTES, |groups, _| {
             let group = groups.last().expect("there are groups");
-            let is_corrupt = group.scheduler(node).is_some_and(|own| own.health().is_corrupt);
+            let is_corrupt = group.scheduler(node).is_some_and(|own| own.replica().condition().needs_new_database());
             let leads = group.leader() == Some(node);
             if is_corrupt && leads && has_handed_over {
                 return Err(Violation::NotServed(format!("{node} leads again while it is corrupt")));
