@@ -32,7 +32,8 @@
 //!
 //! # Invariants
 //!
-//! A job is *live* until it is completed, cancelled or discarded. After that, it is *finished*.
+//! A job is *live* until it is completed, cancelled or discarded. After that, it is *finished*. The code checks these
+//! rules with `debug_assert!`, in tests and seeds. A panic in a node would recur on every replica and at every start.
 //!
 //! - A job has at most one lease at a time, and each lease has a greater token than the previous one.
 //! - A worker can only change a running job with the current token. Other tokens are refused (`state/lease.rs`).

@@ -172,6 +172,9 @@ impl Job {
 
     /// available -> running
     pub(crate) fn claim(&mut self, worker: &str, token: LeaseToken, lease_ms: u64, steady_ms: u64, at: At) {
+        debug_assert_eq!(self.state, JobState::Available, "job {} is claimed", self.id);
+        debug_assert!(!self.has_expired(at.now_ms), "job {} starts after its expiry", self.id);
+        debug_assert!(self.end.settled.is_none_or(|last| last.token < token), "job {} gets an old token", self.id);
         self.state = JobState::Running;
         self.attempt = self.attempt.saturating_add(1);
         // The expiry only limits the time until the first start. The other two describe the wait that ends here.
@@ -196,6 +199,7 @@ impl Job {
 
     /// running -> completed
     pub(crate) fn ack(&mut self, ack: &Ack, format: LogFormat, at: At) {
+        self.assert_leased_under(ack.token);
         let was_cancelled = self.cancel_requested && format.has(Feature::CancelsReachDependents);
         let outcome = if was_cancelled { Outcome::AckAfterCancel } else { Outcome::Ack };
         self.state = JobState::Completed;
@@ -214,6 +218,7 @@ impl Job {
 
     /// running -> retryable | discarded | cancelled
     pub(crate) fn fail(&mut self, failure: &Failure, at: At) {
+        self.assert_leased_under(failure.token);
         self.note(at, HistoryKind::Failed, &failure.error);
         self.set_error(Some(failure.error.clone()));
         self.end_attempt(failure.retry_after_ms, failure.non_retryable, at);
@@ -223,6 +228,10 @@ impl Job {
             digest: failure.digest(),
             state: self.state,
         });
+    }
+
+    fn assert_leased_under(&self, token: LeaseToken) {
+        debug_assert_eq!(self.lease.as_ref().map(|lease| lease.token), Some(token), "the token of job {}", self.id);
     }
 
     /// running -> available | scheduled | cancelled
@@ -286,6 +295,7 @@ impl Job {
     ///
     /// `options` replaces the job's options. The job is blocked if they contain any conditions.
     pub(crate) fn requeue(&mut self, options: Vec<JobOption>, format: LogFormat, at: At) {
+        debug_assert!(matches!(self.state, JobState::Cancelled | JobState::Discarded), "job {} is requeued", self.id);
         self.options = JobOptions::new(options);
         self.options.remove(|option| matches!(option, JobOption::Expires { .. } | JobOption::CancelledBy(_)));
         if self.conditions().next().is_some() {

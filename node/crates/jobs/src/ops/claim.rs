@@ -226,6 +226,7 @@ impl Jobs {
         let steady_ms = self.skipped.to_steady(at.now_ms);
         let token = self.token_at(at.index);
         let job = self.change(id, at, |job| job.claim(&claim.worker, token, claim.lease_ms, steady_ms, at));
+        debug_assert!(!self.is_paused(&job.queue), "job {id} is claimed from a paused queue");
         claimed(self, &job, token).expect("leased above")
     }
 

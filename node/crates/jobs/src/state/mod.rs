@@ -249,6 +249,9 @@ impl Jobs {
     }
 
     fn put_affecting(&mut self, mut job: Arc<Job>, affected: Affected<'_>, at: At) -> Arc<Job> {
+        debug_assert!(!self.live.contains_key(&job.id), "job {} would be live twice", job.id);
+        debug_assert!(job.end.finish_seq.is_none(), "the finished job {} has changed", job.id);
+        debug_assert_eq!(job.lease.is_some(), job.state == JobState::Running, "the lease of job {}", job.id);
         self.counts.add(&job);
         self.mark_changed(&job);
         self.update_turn(&mut job);

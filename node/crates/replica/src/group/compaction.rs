@@ -126,6 +126,7 @@ impl LogCompaction {
         let by_bytes = raft.log().first_within(kept_bytes);
         let step = raft.log().first_within(bytes.saturating_sub(bytes_max));
         raft.compact(by_entries.max(by_bytes).min(step).min(self.persisted));
+        assert!(raft.log().start().index <= start.max(self.persisted), "the state database lacks a removed entry");
     }
 
     /// Trims the archive to what followers need. A follower that is behind `by_entries` only counts if it is continuing

@@ -216,6 +216,7 @@ impl LongPolls {
         now_tick: u64,
         replies: &mut Vec<(Ticket, Outcome<Reply>)>,
     ) {
+        assert_eq!(self.by_deadline.len(), self.waiting.len(), "a long poll would never be answered");
         let refusal = match raft.role() {
             RoleKind::Leader if raft.has_recent_contact() => None,
             RoleKind::Leader => Some(Refused::NoMajority),

@@ -93,11 +93,13 @@ impl Replacement {
                 plan.steps.push_back(Task::State(StateTask::Exit(error)));
             }
             Reason::Corrupt => {
+                assert!(!cx.leads(), "a leader gives up its state");
                 warn!("the corrupt state database is given up, and this replica will resync from the leader");
                 plan.steps.extend([move_aside(cx.spare_disk_bytes()), clear]);
                 plan.next = Some(without_state(cx));
             }
             Reason::NoRoom => {
+                assert!(cx.raft().may_drop_state(), "a state that the quorum may need is deleted");
                 warn!("this outdated state is deleted to make room for the snapshot that replaces it");
                 plan.steps.push_back(clear);
                 plan.next = Some(without_state(cx));

@@ -42,6 +42,7 @@ impl Scheduler {
 
     /// Lets the replica handle the queued inputs (a *round*), and distributes the effects.
     fn round(&mut self, is_gone: impl FnMut(Ticket) -> bool) {
+        assert!(self.replacement.is_none(), "a replica that is being replaced handles input");
         let cx = &mut self.cx;
         let has_new_work = !cx.inputs.is_empty() || cx.replica.has_unapplied();
         if !has_new_work && !self.may_wake {
@@ -229,6 +230,9 @@ impl Scheduler {
         if matches!(task, Task::State(StateTask::Write { .. })) {
             let is_current = self.cx.condition().can_use_database() && !self.receiving.is_installing();
             assert!(is_current, "the changes in memory do not continue the state database");
+        }
+        if self.replacement.as_ref().is_some_and(Replacement::has_begun) {
+            assert!(self.is_disk_idle(), "a step of a replacement overlaps another task");
         }
         let in_flight = match task {
             Task::Log(_) => &mut self.in_flight.log,

@@ -165,6 +165,7 @@ impl Sending {
 
     /// Records that the database is now frozen, with a size of `bytes`.
     pub(super) fn frozen(&mut self, bytes: u64) {
+        assert!(!self.thawing.is_checkpointing(), "the database was frozen during a checkpoint");
         self.snapshot_bytes = bytes;
         self.wal_bytes = 0;
         self.frozen.as_mut().expect("nothing ends a freeze before it has begun").phase = Phase::Unsealed;
@@ -334,6 +335,7 @@ impl Sending {
 
     /// Abandons any transfer, because a snapshot from the leader has replaced the file.
     pub(super) fn database_replaced(&mut self, cx: &mut Context) {
+        assert!(!self.thawing.is_checkpointing(), "the database was replaced during a checkpoint");
         self.give_up(cx, Refused::AskAgain("its state was replaced by a snapshot".into()));
         self.thawing = Thawing::Idle; // The new file was never frozen.
     }

@@ -32,6 +32,10 @@ impl Thawing {
         *self != Thawing::Idle
     }
 
+    pub(super) fn is_checkpointing(&self) -> bool {
+        matches!(self, Thawing::Checkpointing { .. })
+    }
+
     /// Skips the concurrent checkpoint if it would leave no space for writes, so that the thaw copies everything at
     /// once. A checkpoint may need as much space as the write-ahead log.
     pub(super) fn check_space(&mut self, wal_bytes: u64, spare_disk_bytes: u64) {

@@ -44,6 +44,7 @@ impl Replica {
         effects.events = output.observations.into_iter().map(|observed| self.core_event(observed)).collect();
         // Hold back the messages that promise durability until their write is on disk.
         if !output.send_durable.is_empty() {
+            assert!(self.held.back().is_none_or(|last| last.after <= output.after), "held messages are out of order");
             self.held.push_back(AwaitingFsync { after: output.after, messages: output.send_durable });
         }
         while let Some(ready) = self.held.pop_front_if(|held| held.after <= self.durable) {
@@ -110,6 +111,11 @@ impl Replica {
     /// Applies a committed entry, and answers the requests that were waiting for it.
     fn apply(&mut self, entry: &Entry, command: Option<&Command>, effects: &mut Effects) {
         let index = entry.index;
+        assert!(index <= self.raft.commit(), "entry {index} is applied before its commit");
+        debug_assert!(
+            index <= self.raft.log().durable() || !self.is_state_behind(),
+            "the state database is behind, and entry {index} is applied before it is on the local disk"
+        );
         self.unwritten_entry_bytes += entry.weight_bytes();
         if self.tick_in_flight == Some(index) {
             self.tick_in_flight = None;
