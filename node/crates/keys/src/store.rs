@@ -4,6 +4,8 @@
 //! entries, and is *in flight* until the last one (see `pieces`). An *absent* value has been evicted from memory (see
 //! `absent`).
 
+mod compaction;
+
 use raftdeck_state_machine::{At, Feature, Footprint as _, LogFormat, Persisted, Skipped, Table, Tracked};
 use serde::{Deserialize, Serialize};
 
@@ -13,7 +15,7 @@ use crate::{
     execution::{Execution, length},
     history::History,
     leases::{LeaseRef, Leases},
-    limits::{ALMOST_FULL_BYTES, AUTH_WORK, CHANGE_WORK, TICK_CHANGES_MAX, VISITED_KEYS_MAX},
+    limits::{AUTH_WORK, CHANGE_WORK, VISITED_KEYS_MAX},
     locks::Fences,
     pieces::{Pieces, Task},
     restrictions::Restrictions,
@@ -179,17 +181,6 @@ impl Keys {
             self.collect_garbage();
         }
         self.end_entry();
-    }
-
-    /// Garbage-collects the next batch of compacted history.
-    fn collect_garbage(&mut self) {
-        let Counters { compacted, cleaned, .. } = self.counters();
-        if self.history.has_garbage(cleaned, compacted) {
-            let before = self.change_count();
-            let cleaned = self.history.collect_garbage(cleaned, compacted, TICK_CHANGES_MAX);
-            self.update_counters(|counters| counters.cleaned = cleaned);
-            self.pieces.spend((before - self.change_count()) * CHANGE_WORK);
-        }
     }
 
     /// Returns the earliest time at which [`Keys::tick`] would change something.
@@ -384,25 +375,6 @@ impl Keys {
     pub(crate) fn finish_import(&mut self, revision: i64, compacted: i64, auth: Auth) {
         self.update_counters(|counters| *counters = Counters { revision, compacted, ..*counters });
         self.restrictions.set_auth(auth);
-    }
-
-    /// Marks the history before `revision` as compacted. Later ticks remove it.
-    fn compact(&mut self, revision: i64) -> Result<Outcome, Refusal> {
-        let Counters { revision: newest, compacted, .. } = self.counters();
-        if revision <= compacted {
-            return Err(Refusal::Compacted);
-        }
-        if revision > newest {
-            return Err(Refusal::FutureRevision);
-        }
-        // Values replaced by the newest revision are kept for watchers until the next revision. A full store may never
-        // get another revision, so we skip one to free them.
-        let skips_revision = revision == newest && self.history.bytes >= ALMOST_FULL_BYTES;
-        let compacted = if skips_revision { revision + 1 } else { revision };
-        self.update_counters(|counters| {
-            *counters = Counters { revision: newest.max(compacted), compacted, ..*counters }
-        });
-        Ok(Outcome::Compacted)
     }
 
     /// Runs a read-only operation. Returns `None` if the operation would change something.

@@ -22,12 +22,12 @@ impl Table {
         let mut table =
             Table { nodes, groups: BTreeMap::new(), founders: BTreeMap::new(), epoch: Epoch(0), term: Term(0) };
         table.founders = goal::initial(&table, groups, replicas);
-        // Give each group a provisional leader, because `goal::leaders` needs complete rows to balance the leaders.
+        // Give each group a provisional leader, because `goal::leaders::balanced` needs complete rows to balance the leaders.
         for (id, replicas) in table.founders.clone() {
             let leader = *replicas.first().expect("a group has a replica");
             table.groups.insert(id, Group { replicas, leader, moving: None, is_pinned: false, epoch: table.epoch });
         }
-        let leaders = goal::leaders(&table, &Observed::default());
+        let leaders = goal::leaders::balanced(&table, &Observed::default());
         table.groups.iter_mut().for_each(|(id, group)| group.leader = leaders[id]);
         Ok(table)
     }

@@ -94,7 +94,7 @@ fn begin_moves(table: &mut Table, observed: &Observed) {
 /// Changes the groups' preferred leaders. A leadership transfer finishes within an election timeout, so we do not track
 /// running transfers: the limit per node only applies within one order.
 fn balance_leaders(table: &mut Table, observed: &Observed) {
-    let goal = goal::leaders(table, observed);
+    let goal = goal::leaders::balanced(table, observed);
     let mut busy = Vec::new();
     for (id, group) in &mut table.groups {
         if group.moving.is_none() && group.leader != goal[id] && reserve(&mut busy, [group.leader, goal[id]]) {

@@ -5,6 +5,8 @@
 //! moving replicas from the fullest node to the emptiest would be simpler. But it moves some replicas twice, and gets
 //! stuck where only a chain of moves would help.
 
+pub(crate) mod leaders;
+
 use std::collections::BTreeMap;
 
 use raftdeck_raft::{GroupId, NodeId};
@@ -61,23 +63,6 @@ pub(crate) fn replicas(table: &Table, observed: &Observed) -> Layout {
             (State::Dead | State::Draining | State::Leaving, false) => 2 * UNWANTED,
         })
     })
-}
-
-/// Returns which replica of each group should lead.
-pub(crate) fn leaders(table: &Table, observed: &Observed) -> BTreeMap<GroupId, NodeId> {
-    let leaders = assign(table, table.groups.keys().map(|id| (*id, 1)), |id, node| {
-        let group = &table.groups[&id];
-        let cost = match (table.nodes[&node].state, observed.is_responsive(node)) {
-            (State::Active, true) => 0,
-            (_, true) => UNWANTED,
-            (_, false) => 2 * UNWANTED,
-        };
-        if node == group.leader {
-            return Some(if group.is_pinned { cost - PINNED } else { cost });
-        }
-        (group.replicas.contains(&node) && observed.has_quorum(id, group)).then_some(cost + TRANSFER)
-    });
-    leaders.into_iter().filter_map(|(id, nodes)| Some((id, *nodes.first()?))).collect()
 }
 
 /// Assigns each group its number of nodes at the lowest total cost. `cost` returns `None` for an unusable node.

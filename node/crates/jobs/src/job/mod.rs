@@ -10,7 +10,7 @@ pub(crate) mod new_job;
 pub(crate) mod notes;
 pub(crate) mod options;
 pub(crate) mod payload;
-pub(crate) mod rewind;
+pub(crate) mod time_rewind;
 mod transition;
 pub(crate) mod unique;
 

@@ -10,7 +10,7 @@ use raftdeck_types::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::{notes::Notes, rewind::Moved, unique::Unique};
+use super::{notes::Notes, time_rewind::Moved, unique::Unique};
 use crate::{
     choice::choice,
     limits::{DELAY_MS_MAX, KEY_BYTES_MAX, LABELS_MAX, NAME_BYTES_MAX, OPTIONS_MAX, WEIGHT_MAX},
@@ -84,9 +84,9 @@ pub enum JobOption {
     CancelledBy(Condition),
     /// This job is the next attempt at a running job, like a Celery retry. Only statistics and the diagnosis use this.
     RetryOf(JobId),
-    /// Only in a record, until the job starts: the client gave a run-at time and not a delay, see `job/rewind.rs`.
+    /// Only in a record, until the job starts: the client gave a run-at time and not a delay, see `job/time_rewind.rs`.
     FixedTime,
-    /// Only in a record, until the job starts: its times were moved because log time went back, see `job/rewind.rs`.
+    /// Only in a record, until the job starts: its times were moved because log time went back, see `job/time_rewind.rs`.
     Moved(Box<Moved>),
 }
 

@@ -27,10 +27,10 @@ pub(crate) mod outbox;
 mod page;
 pub(crate) mod queue_limits;
 pub(crate) mod results;
-pub(crate) mod rewinds;
 pub(crate) mod shares;
 pub(crate) mod statistics;
 mod table_shares;
+pub(crate) mod time_rewinds;
 pub(crate) mod unique;
 pub(crate) mod withdrawn;
 pub(crate) mod workers;
@@ -51,8 +51,8 @@ use self::{
     outbox::Outbox,
     queue_limits::{Limited, QueueLimits},
     results::Results,
-    rewinds::Rewinds,
     statistics::Statistics,
+    time_rewinds::Rewinds,
     unique::Uniques,
     withdrawn::Withdrawals,
     workers::Workers,

@@ -54,7 +54,7 @@ pub struct Rate {
 /// The starts in the last period, for a queue or a key.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Starts {
-    /// For each bucket, when it expires and its number of starts. Rates use forward time (see `rewinds.rs`).
+    /// For each bucket, when it expires and its number of starts. Rates use forward time (see `time_rewinds.rs`).
     parts: Vec<(u64, u32)>,
 }
 

@@ -26,7 +26,7 @@ const DROP_DELAY_MS: u64 = 5_000;
 /// A unique key that is held for a fixed period.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Period {
-    /// In forward time, like all times of this table (see `rewinds.rs`).
+    /// In forward time, like all times of this table (see `time_rewinds.rs`).
     until_ms: u64,
     /// The reply to the submit that took the key. Duplicates get this reply once the job has finished.
     first: Submitted,

@@ -11,7 +11,7 @@
 //!
 //! | part | decides |
 //! |---|---|
-//! | `admission` | which requests wait: for a batch, for a leader, or under backpressure |
+//! | `request_queue` | which requests wait: for a batch, for a leader, or under backpressure |
 //! | `state_writes` | when the state database is written |
 //! | `retention` | which settings enter the log, and when finished jobs are deleted |
 //! | `sending`, `thawing`, `receiving` | snapshots and backups, and what is kept for them |
@@ -33,7 +33,6 @@
 //! - the data retained for a follower or a backup is bounded. At the bound, we give up on the follower or backup
 //!   instead of refusing clients.
 
-mod admission;
 mod api_reach;
 mod archive_reads;
 mod budget;
@@ -45,6 +44,7 @@ mod receiving;
 mod repair;
 mod replacement;
 mod request;
+mod request_queue;
 mod resync;
 mod retention;
 mod rollback;
@@ -66,7 +66,6 @@ use raftdeck_shared::{cluster::JobSettings, wire::DiskSpace};
 use raftdeck_state_machine::LogFormat;
 
 use self::{
-    admission::Admission,
     archive_reads::ArchiveReads,
     context::Context,
     handover::Handover,
@@ -74,6 +73,7 @@ use self::{
     receiving::Receiving,
     repair::Repairs,
     replacement::{Reason, Replacement},
+    request_queue::RequestQueue,
     resync::{Grants, Resync},
     retention::Retention,
     rollback::Rollbacks,
@@ -114,7 +114,7 @@ pub struct Scheduler {
     log_writes: Vec<Write>,
     /// The memory that each node has for the jobs and keys of all its replicas.
     node_memory: BTreeMap<NodeId, u64>,
-    admission: Admission,
+    requests: RequestQueue,
     state_writes: StateWrites,
     retention: Retention,
     sending: Sending,
@@ -176,7 +176,7 @@ impl Scheduler {
             in_flight: InFlight::default(),
             log_writes: Vec::new(),
             node_memory: BTreeMap::new(),
-            admission: Admission::default(),
+            requests: RequestQueue::default(),
             state_writes: StateWrites::default(),
             retention: Retention::default(),
             sending: Sending::default(),
@@ -202,8 +202,8 @@ impl Scheduler {
     /// Returns an error if the request is refused immediately. No further response follows.
     pub fn request(&mut self, ticket: Ticket, request: Request) -> Result<(), Refused> {
         match request {
-            Request::Op(proposal) => self.admission.add_operation(ticket, proposal),
-            Request::Control(control) => self.admission.add_control(ticket, control),
+            Request::Op(proposal) => self.requests.add_operation(ticket, proposal),
+            Request::Control(control) => self.requests.add_control(ticket, control),
             Request::Backup => self.sending.add_backup(&self.cx, ticket),
             Request::Repair(record) => self.repairs.add_waiter(&mut self.cx, ticket, &record),
             Request::WriteThrough(index) => {
@@ -524,7 +524,7 @@ impl Scheduler {
         !self.cx.inputs.is_empty()
             || self.may_wake
             || self.cx.replica.has_unapplied()
-            || self.admission.has_due(&self.cx, self.delays_new_data())
+            || self.requests.has_due(&self.cx, self.delays_new_data())
     }
 
     #[must_use]

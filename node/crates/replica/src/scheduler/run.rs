@@ -25,7 +25,7 @@ impl Scheduler {
                 self.state_writes.force_next_write();
             }
             let delays_new_data = self.delays_new_data();
-            self.admission.admit(&mut self.cx, has_ticked, delays_new_data, &mut is_gone);
+            self.requests.admit(&mut self.cx, has_ticked, delays_new_data, &mut is_gone);
             self.rollbacks.before_round(&mut self.cx);
             self.round(is_gone);
             self.rollbacks.after_round(&self.cx);
@@ -52,7 +52,7 @@ impl Scheduler {
         let effects = cx.replica.handle_for(cx.now_ms - self.replica_since_ms, cx.inputs.drain(..), is_gone);
         // Only ask for another round if this one had new inputs or entries.
         self.may_wake = has_new_work && cx.replica.can_wake();
-        self.admission.note_leader(cx);
+        self.requests.note_leader(cx);
 
         // Queue the writes and snapshot work as disk tasks, and pass everything else on to the host.
         let Effects { write, send, send_archived, replies, answers, snapshots, events, diverged } = effects;

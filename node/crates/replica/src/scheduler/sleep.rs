@@ -29,7 +29,7 @@ impl Scheduler {
 
     /// Returns whether there is work in progress that must be checked at every tick.
     fn needs_every_tick(&self) -> bool {
-        !self.admission.is_empty()
+        !self.requests.is_empty()
             || !self.cx.inputs.is_empty()
             || !self.repairs.is_empty()
             || self.receiving.is_active()

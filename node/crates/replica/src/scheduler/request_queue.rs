@@ -24,7 +24,7 @@ const IN_FLIGHT_BYTES_MAX: usize = 8 << 20;
 
 /// The requests that have not been passed to the replica yet.
 #[derive(Debug, Default)]
-pub(super) struct Admission {
+pub(super) struct RequestQueue {
     /// The operations for the next entry.
     batch: Vec<(Ticket, Proposal<GroupOp>)>,
     batch_bytes: usize,
@@ -48,7 +48,7 @@ struct Gates {
     delays_new_data: bool,
 }
 
-impl Admission {
+impl RequestQueue {
     pub(super) fn add_operation(&mut self, ticket: Ticket, proposal: Proposal<GroupOp>) -> Result<(), Refused> {
         self.check_capacity()?;
         self.batch_bytes += proposal.op.weight_bytes();
@@ -152,7 +152,7 @@ impl Admission {
         self.leaderless_since_ms = is_leaderless.then(|| self.leaderless_since_ms.unwrap_or(cx.now_ms));
     }
 
-    /// Returns whether [`Admission::admit`] has work to do.
+    /// Returns whether [`RequestQueue::admit`] has work to do.
     pub(super) fn has_due(&self, cx: &Context, delays_new_data: bool) -> bool {
         let gates = self.gates_now(cx, delays_new_data);
         self.is_batch_due(cx)

@@ -3,7 +3,7 @@
 //! | what | after a step back |
 //! | -- | -- |
 //! | schedules | are planned again from the corrected time. `firing.rs` decides whether a time may run twice |
-//! | delays, backoffs, expiries | are moved if they began later than the corrected time (`job/rewind.rs`) |
+//! | delays, backoffs, expiries | are moved if they began later than the corrected time (`job/time_rewind.rs`) |
 //! | rate windows, unique periods | keep their length, because they use [`Rewinds::forward_ms`] |
 //! | leases, timeouts, registrations, idempotency keys | keep their length, because they use steady time |
 //!
@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Jobs, dependencies::Affected};
 use crate::{
-    job::{Job, rewind::is_reversed},
+    job::{Job, time_rewind::is_reversed},
     limits::REWINDS_KEPT,
 };
 

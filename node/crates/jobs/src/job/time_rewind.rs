@@ -12,7 +12,7 @@ use raftdeck_types::JobState;
 use serde::{Deserialize, Serialize};
 
 use super::{HistoryKind, Job, new_job::NewJob, options::JobOption, unique::IfExists};
-use crate::state::rewinds::Reversal;
+use crate::state::time_rewinds::Reversal;
 
 /// How far a job's times have been moved back.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
