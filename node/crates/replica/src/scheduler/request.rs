@@ -12,7 +12,7 @@ use crate::{
     storage::{Record, rescue::recovery::RecoveryOutcome, snapshot::sealed::Sealed},
 };
 
-/// A request to the scheduler. Each variant is answered by the [`Answer`] variant in the same position.
+/// A request to the scheduler. Its [`Response`] carries the same ticket.
 #[derive(Debug)]
 pub enum Request {
     Op(Proposal<GroupOp>),

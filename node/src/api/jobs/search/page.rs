@@ -1,4 +1,7 @@
 //! Serves `List` for one group, returning either a page of jobs or a partial count.
+//!
+//! A page says where the next one begins (`next_before`, `next_before_ms`), and the caller passes that back
+//! (`before_id`, `before_ms`). Ids only order the jobs of one group, so the time is needed with several groups.
 
 use std::{ops::ControlFlow, time::Instant};
 
@@ -41,6 +44,12 @@ const LIST_MAX: u32 = 1000;
 /// Maximum number of discarded jobs to count per list request.
 const DISCARDED_MAX: u32 = 100_000;
 
+/// As `before_id`, asks for the first page. As `next_before`, says that there is no further page.
+const NO_JOB: u64 = 0;
+
+/// As `before_ms` or `next_before_ms`, says that the id alone gives the position.
+const NO_TIME: u64 = 0;
+
 /// Returns a page of matching jobs, newest first. If the request asks for a summary, counts the jobs instead.
 pub(crate) fn list<'a>(
     group: &'a Group,
@@ -52,15 +61,7 @@ pub(crate) fn list<'a>(
         let limit = limit_of(request)?;
         let mut as_of = AsOf::parse(&request.as_of).map_err(to_status)?;
         read_barrier(&group.context, request.min_index).await?;
-        let has_other_groups = group.group_count() > 1;
-        // Find the ID to resume from. If the last page ended in another group, search for that position in ours.
-        let before = match (request.before_id, request.before_ms) {
-            (0, _) => JobId(u64::MAX),
-            (id, Some(submitted_at_ms @ 1..)) if has_other_groups && group_of_job(id) != group.id() => {
-                position::seek(group, Position { submitted_at_ms, id }).await.map_err(to_status)?
-            }
-            (id, _) => JobId(id),
-        };
+        let before = start_of_page(group, request).await.map_err(to_status)?;
         let search =
             Search { group, query: query.into(), now_ms: *as_of.now_ms.get_or_insert_with(cluster_time::unix_ms) };
         let mut reply = if request.summary {
@@ -69,23 +70,11 @@ pub(crate) fn list<'a>(
             let step = |before, rows| search.step(before, Rows { with_details: request.with_details, ..rows });
             page(step, before, limit, Instant::now() + SLICE, accepts_empty_page(request)).await.map_err(to_status)?
         };
-        reply.next_before_ms = Some(0);
-        // With several groups, the next page's position also needs a submit time, since job IDs only order jobs within
-        // a group. If no older job exists, this was the last page.
-        if has_other_groups && !request.summary {
-            let order = group.read_jobs(|jobs, _| jobs.submit_order()).await.map_err(to_status)?;
-            if !order.is_by_submit_time() {
-                reply.order_ms =
-                    reply.jobs.iter().map(|job| order.time_ms(JobId(job.id), job.submitted_at_ms)).collect();
-            }
-            if reply.next_before > 0 {
-                match position::time_before(group, JobId(reply.next_before), &order).await.map_err(to_status)? {
-                    Some(time_ms) => reply.next_before_ms = Some(time_ms),
-                    None => reply.next_before = 0,
-                }
-            }
+        reply.next_before_ms = Some(NO_TIME);
+        if group.group_count() > 1 && !request.summary {
+            add_times(group, &mut reply).await.map_err(to_status)?;
         }
-        reply.more = reply.next_before > 0;
+        reply.more = reply.next_before != NO_JOB;
         // Count the discarded jobs in the caller's queues.
         let allowed_queues = Vec::from_iter(caller.principal.queues().into_iter().flatten().map(ToString::to_string));
         reply.discarded = group
@@ -94,6 +83,37 @@ pub(crate) fn list<'a>(
             .map_err(to_status)?;
         Ok(reply)
     })
+}
+
+/// Returns the id below which the page begins.
+async fn start_of_page(group: &Group, request: &wire::ListRequest) -> Result<JobId, PeerError> {
+    let id = request.before_id;
+    if id == NO_JOB {
+        return Ok(JobId(u64::MAX));
+    }
+    let submitted_at_ms = request.before_ms.unwrap_or(NO_TIME);
+    let has_ended_elsewhere = group.group_count() > 1 && group_of_job(id) != group.id();
+    if has_ended_elsewhere && submitted_at_ms != NO_TIME {
+        return position::seek(group, Position { submitted_at_ms, id }).await;
+    }
+    Ok(JobId(id))
+}
+
+/// Adds the times by which this page is merged with those of other groups, and by which the next page is found.
+async fn add_times(group: &Group, page: &mut wire::ListReply) -> Result<(), PeerError> {
+    let order = group.read_jobs(|jobs, _| jobs.submit_order()).await?;
+    if !order.is_by_submit_time() {
+        page.order_ms = page.jobs.iter().map(|job| order.time_ms(JobId(job.id), job.submitted_at_ms)).collect();
+    }
+    if page.next_before == NO_JOB {
+        return Ok(());
+    }
+    match position::time_before(group, JobId(page.next_before), &order).await? {
+        Some(time_ms) => page.next_before_ms = Some(time_ms),
+        // No older job exists, so this was the last page.
+        None => page.next_before = NO_JOB,
+    }
+    Ok(())
 }
 
 /// Returns whether the caller can handle an empty page. That requires resuming from `next_before`, and not after a
@@ -226,7 +246,7 @@ async fn count(search: &Search<'_, Group>, before: JobId, mut as_of: AsOf) -> Re
         }
     }
     let summary = wire::JobSummary { as_of: as_of.to_string(), ..tally.into_summary() };
-    Ok(wire::ListReply { summary: Some(summary), next_before: next.map_or(0, |next| next.0), ..reply })
+    Ok(wire::ListReply { summary: Some(summary), next_before: next.map_or(NO_JOB, |next| next.0), ..reply })
 }
 
 #[cfg(test)]

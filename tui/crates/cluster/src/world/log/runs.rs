@@ -15,11 +15,18 @@ pub struct Runs {
     pub divide: u64,
     /// The nodes whose logs differ from `divide` on, or end before it.
     pub differing: Vec<Slot>,
-    /// The terms of the entry before `divide`, of that entry itself, and of the last one, as far as we know them.
-    pub terms: [Option<Term>; 3],
+    pub terms: RunTerms,
     pub commit: u64,
     pub last: u64,
     pub logs: BTreeMap<Slot, Counts>,
+}
+
+/// The terms at the edges of the runs, as far as we know them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RunTerms {
+    pub before_divide: Option<Term>,
+    pub at_divide: Option<Term>,
+    pub last: Option<Term>,
 }
 
 /// The entries of one log. The first four counts add up to its last index.
@@ -50,38 +57,60 @@ impl World {
     pub fn runs(&self, overview: &Overview) -> Runs {
         let Some(newest) = reference(self, overview) else { return Runs::default() };
         let (last, commit) = log_ends(self, overview, newest).unwrap_or_default();
-        let members = || self.slots().filter(|(_, node)| self.has_replica(node) && !self.has_left(node));
-        let first_difference = |node: &Node| {
-            let own = difference(self, overview, node).filter(|own| own.behind > 0 || own.conflicting > 0)?;
-            Some((node.last_status()?.last - own.conflicting).saturating_add(1))
-        };
-        let differences = Vec::from_iter(members().filter_map(|(slot, node)| Some((first_difference(node)?, slot))));
-        let first = differences.iter().map(|(index, _)| *index).min();
-        let divide = first.or(newest.log.newest_term().map(|index| index.0)).unwrap_or(1).max(1);
-
-        let counts = |node: &Node| {
-            let (last, commit) = log_ends(self, overview, node)?;
-            let conflicting = difference(self, overview, node)?.conflicting;
-            let commit = commit.min(last - conflicting);
-            let leader = overview.leader.and_then(|slot| self.node(slot)?.last_status());
-            let peer = leader.zip(node.id).and_then(|(leader, id)| leader.peer(id));
-            Some(Counts {
-                older: commit.min(divide - 1),
-                newer: commit.saturating_sub(divide - 1),
-                uncommitted: last - conflicting - commit,
-                conflicting,
-                last_term: node.last_status()?.log_end().0,
-                progress: peer.map(|peer| (peer.match_index, peer.next_index)),
-            })
-        };
-        let term_at = |index| newest.log.term_at(Index(index));
+        let mut first_differences = BTreeMap::new();
+        for (slot, node) in self.slots() {
+            if let Some(index) = self.first_difference(overview, node) {
+                first_differences.insert(slot, index);
+            }
+        }
+        let earliest_difference = first_differences.values().min().copied();
+        let start_of_newest_term = newest.log.newest_term().map(|index| index.0);
+        let divide = earliest_difference.or(start_of_newest_term).unwrap_or(1).max(1);
+        first_differences.retain(|_, index| *index == divide);
         Runs {
             divide,
-            differing: differences.iter().filter(|(index, _)| *index == divide).map(|(_, slot)| *slot).collect(),
-            terms: [term_at(divide - 1), term_at(divide), newest.last_status().map(|status| status.log_end().0)],
+            differing: first_differences.into_keys().collect(),
+            terms: RunTerms {
+                before_divide: newest.log.term_at(Index(divide - 1)),
+                at_divide: newest.log.term_at(Index(divide)),
+                last: newest.last_status().map(|status| status.log_end().0),
+            },
             commit,
             last,
-            logs: self.slots().filter_map(|(slot, node)| Some((slot, counts(node)?))).collect(),
+            logs: self
+                .slots()
+                .filter_map(|(slot, node)| Some((slot, self.count_log(overview, node, divide)?)))
+                .collect(),
         }
+    }
+
+    /// Returns the first index at which a member's log lacks the newest log's entry, if there is one.
+    fn first_difference(&self, overview: &Overview, node: &Node) -> Option<u64> {
+        if !self.has_replica(node) || self.has_left(node) {
+            return None;
+        }
+        let own = difference(self, overview, node)?;
+        if own.behind == 0 && own.conflicting == 0 {
+            return None;
+        }
+        let last_agreeing = node.last_status()?.last - own.conflicting;
+        Some(last_agreeing.saturating_add(1))
+    }
+
+    fn count_log(&self, overview: &Overview, node: &Node, divide: u64) -> Option<Counts> {
+        let (last, commit) = log_ends(self, overview, node)?;
+        let conflicting = difference(self, overview, node)?.conflicting;
+        let agreeing = last - conflicting;
+        let committed = commit.min(agreeing);
+        let leader = overview.leader.and_then(|slot| self.node(slot)?.last_status());
+        let peer = leader.zip(node.id).and_then(|(leader, id)| leader.peer(id));
+        Some(Counts {
+            older: committed.min(divide - 1),
+            newer: committed.saturating_sub(divide - 1),
+            uncommitted: agreeing - committed,
+            conflicting,
+            last_term: node.last_status()?.log_end().0,
+            progress: peer.map(|peer| (peer.match_index, peer.next_index)),
+        })
     }
 }

@@ -2,7 +2,7 @@
 //! change. A line marks the first index at which the logs differ.
 
 use raftdeck_cluster::world::{
-    log::runs::{Counts, Runs},
+    log::runs::{Counts, RunTerms, Runs},
     overview::Overview,
 };
 use raftdeck_text::{cells::width, tone::Tone};
@@ -59,7 +59,8 @@ impl<'a> Folded<'a> {
 
     /// Names the terms in the upper border, and the indexes in the row below it. `canvas` begins at the first run.
     pub(super) fn draw_titles(&self, has_index_row: bool, mut canvas: Canvas<'_>) {
-        let Runs { divide, differing, terms: [older, first, last], commit, .. } = &self.runs;
+        let Runs { divide, differing, terms, commit, .. } = &self.runs;
+        let RunTerms { before_divide: older, at_divide: first, last } = terms;
         let world = self.model.shown();
         let skin = &self.model.skin;
         canvas.drawn.runs = Some((self.counted_run_ms, self.runs.clone()));
@@ -122,7 +123,8 @@ impl<'a> Folded<'a> {
     /// Draws one log. `canvas` begins at the first run.
     pub(super) fn draw_log(&self, counts: &Counts, mut canvas: Canvas<'_>) {
         let skin = &self.model.skin;
-        let [older, _, newest] = self.runs.terms.map(|term| term.unwrap_or(counts.last_term).0);
+        let older = self.runs.terms.before_divide.unwrap_or(counts.last_term).0;
+        let newest = self.runs.terms.last.unwrap_or(counts.last_term).0;
         let start = self.newer_start();
         let mut run = |start: usize, cells: usize, term: u64, fill: Fill, text: &str| {
             canvas.overlay(start, 0, log_cell::boxed(skin, term, fill, Some(text), cells));
