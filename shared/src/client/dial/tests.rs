@@ -109,15 +109,23 @@ async fn a_silent_address_does_not_keep_the_next_one_waiting() {
 
 #[tokio::test]
 async fn no_packet_goes_to_an_address_that_is_not_allowed() {
-    publish("remote.test", &[SocketAddr::from(([192, 0, 2, 1], 0))]);
+    // This address is not loopback, but the kernel leads a connection to it to our own listener.
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    listener.set_nonblocking(true).unwrap();
+    let port = listener.local_addr().unwrap().port();
+    publish("remote.test", &[SocketAddr::from(([0, 0, 0, 0], port))]);
+    let dial = |is_remote_allowed| Dial { is_remote_allowed, ..patient() };
+    assert_eq!(connect("remote.test", port, dial(false)).await.unwrap_err().cause, ProblemCause::NotLoopback);
+    assert_eq!(listener.accept().unwrap_err().kind(), std::io::ErrorKind::WouldBlock);
+    connect("remote.test", port, dial(true)).await.unwrap();
+
+    // The lookup has made this the last known address, which must not be tried either.
     let dialer = Dialer {
         host: "remote.test".into(),
-        port: 1,
+        port,
         dial: Dial::default().to(NodeId(1), false),
         tls: None,
         forwarded_by: None,
     };
-    let found = names::look_up(&dialer.host, 1).await.unwrap();
-    assert_eq!(dialer.check_remote(&found).unwrap_err().cause, ProblemCause::NotLoopback);
     assert_eq!(dialer.fallback_addresses(true).await, []);
 }
