@@ -4,7 +4,7 @@
 //! The allocations are those of Rust code, the simulated disk included. SQLite's own are not counted.
 
 #[expect(dead_code, reason = "the tests of the scheduler use the rest")]
-#[path = "../host.rs"]
+#[path = "../../../replica/tests/replica/host.rs"]
 mod host;
 mod quiet;
 
@@ -15,11 +15,13 @@ use raftdeck_replica::{
     scheduler::Proposal,
     storage::{LOG, STATE},
 };
-use raftdeck_sim::disk::vfs::Operation;
+use raftdeck_sim::disk::vfs::{Drive, Operation};
 use raftdeck_state_machine::LogFormat;
 use rand::{Rng as _, RngExt as _, SeedableRng as _, rngs::StdRng};
 
-use self::host::{DISK, Host};
+use self::host::DISK;
+
+type Host = host::Host<Drive>;
 
 /// The number of jobs in each request.
 const BATCH: usize = 8;
@@ -63,7 +65,7 @@ fn pass_time(host: &mut Host, ms: u64) {
 }
 
 fn node() -> Host {
-    let mut host = Host::with_compaction(8 << 20, LogCompaction::default());
+    let mut host = Host::on(Drive::new(1), 8 << 20, LogCompaction::default());
     apply(&mut host, group::GroupOp::Upgrade(LogFormat::NEWEST));
     pass_time(&mut host, 1_000);
     host
@@ -103,11 +105,11 @@ fn cost_of(payload_bytes: usize, jobs: usize) -> Cost {
     let allocations = allocation_counter::measure(|| run_jobs(&mut host, &payloads)).count_total;
     // Recording disk operations allocates memory, so it needs a separate run.
     let mut host = node();
-    host.drive.watched();
+    host.files.watched();
     run_jobs(&mut host, &payloads);
     let mut cost = Cost { pages: 0.0, flushes: 0.0, allocations: allocations as f64 / jobs as f64 };
     let share = 1.0 / jobs as f64;
-    for (operation, file) in host.drive.watched() {
+    for (operation, file) in host.files.watched() {
         match operation {
             Operation::Sync => cost.flushes += share,
             // A write-ahead log takes two writes per page: the header and the page itself.

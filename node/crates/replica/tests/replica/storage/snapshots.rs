@@ -12,7 +12,7 @@ use raftdeck_replica::storage::{
 };
 use tokio_rusqlite::rusqlite::Connection;
 
-use super::home::{Home, append, entries, entry, finish_jobs, persist, start, with_entries, write};
+use crate::home::{Home, append, entries, entry, finish_jobs, persist, start, with_entries, write};
 
 /// A snapshot from which chunks are read.
 pub(crate) struct Source {

@@ -5,7 +5,7 @@ use std::fs;
 use raftdeck_raft::{NodeId, Term, Write};
 use raftdeck_replica::storage::Opened;
 
-use super::home::{Home, append, damage, entries, persist, start, with_entries, write};
+use crate::home::{Home, append, damage, entries, persist, start, with_entries, write};
 
 /// Flips bits in copies of a data directory, and returns how many flips were reported as damage and how many were harmless.
 /// SQLite alone would miss some: a frame with a wrong checksum ends its write-ahead log without an error, and its integrity

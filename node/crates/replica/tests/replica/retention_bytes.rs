@@ -12,7 +12,7 @@ use raftdeck_replica::{
 use raftdeck_shared::cluster::{ClusterFile, QueueSettings, RetentionScope};
 use raftdeck_state_machine::{Feature, LogFormat};
 
-use crate::host::{DISK, Host};
+use crate::{Host, home::Home, host::DISK, host_in};
 
 /// The bound of 1 MB holds 49 jobs.
 const JOB_BYTES: usize = 20_000;
@@ -25,8 +25,8 @@ enum End {
     Waiting,
 }
 
-fn bounded_host() -> Host {
-    let mut host = Host::with_compaction(8 << 20, LogCompaction::default());
+fn bounded_host(home: &Home) -> Host {
+    let mut host = host_in(home, 8 << 20, LogCompaction::default());
     configure(&mut host, Some(1));
     host
 }
@@ -104,7 +104,8 @@ fn kept(host: &Host, jobs: &[JobId]) -> usize {
 
 #[test]
 fn an_explicit_bound_deletes_queues_with_their_own_retention_last_and_failed_jobs_never() {
-    let host = &mut bounded_host();
+    let home = Home::in_memory();
+    let host = &mut bounded_host(&home);
     let waiting = run_jobs(host, 60, "backlog", End::Waiting);
     let failed = run_jobs(host, 55, "mail", End::Failed);
     let cancelled = run_jobs(host, 10, "mail", End::Cancelled);
@@ -126,7 +127,8 @@ fn an_explicit_bound_deletes_queues_with_their_own_retention_last_and_failed_job
 
 #[test]
 fn the_default_bound_spares_failed_jobs_and_queues_with_their_own_retention() {
-    let host = &mut Host::with_compaction(8 << 20, LogCompaction::default());
+    let home = Home::in_memory();
+    let host = &mut host_in(&home, 8 << 20, LogCompaction::default());
     configure(host, None);
     let completed = run_jobs(host, 40, "mail", End::Completed);
     let failed = run_jobs(host, 55, "mail", End::Failed);
@@ -149,7 +151,8 @@ fn the_default_bound_spares_failed_jobs_and_queues_with_their_own_retention() {
 #[test]
 fn an_idle_group_deletes_old_jobs_and_otherwise_writes_nothing() {
     const HOUR_MS: u64 = 3_600_000;
-    let host = &mut bounded_host();
+    let home = Home::in_memory();
+    let host = &mut bounded_host(&home);
     let failed = run_jobs(host, 1, "mail", End::Failed);
     let completed = run_jobs(host, 2, "mail", End::Completed);
     let last_entry = host.last_entry();
@@ -165,7 +168,8 @@ fn an_idle_group_deletes_old_jobs_and_otherwise_writes_nothing() {
 
 #[test]
 fn a_held_group_claims_schedules_and_deletes_nothing() {
-    let host = &mut bounded_host();
+    let home = Home::in_memory();
+    let host = &mut bounded_host(&home);
     let state_of = |host: &Host, job| host.scheduler.replica().machine().service().jobs.job(JobId(job)).unwrap().state;
     host.ask(Proposal::of(raftdeck_placement::Op::Hold(true)).into());
     let jobs =

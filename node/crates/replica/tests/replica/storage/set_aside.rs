@@ -21,10 +21,8 @@ use raftdeck_replica::{
 };
 use tokio_rusqlite::rusqlite::Connection;
 
-use super::{
-    crash::Failing,
-    home::{Home, append, entries, entry, hard, identity, persist, start, with_entries, write},
-};
+use super::crash::Failing;
+use crate::home::{Home, append, entries, entry, hard, identity, persist, start, with_entries, write};
 
 /// Returns the last index in the data that a group has set aside, and the number of jobs in a backup of that data.
 fn kept(home: &Home, group: u64) -> Option<(u64, u64)> {

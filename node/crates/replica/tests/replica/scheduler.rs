@@ -14,7 +14,21 @@ use raftdeck_replica::{
 };
 use raftdeck_shared::wire::DiskSpace;
 
-use crate::host::{DISK, Host, settings};
+use crate::{
+    Host,
+    home::Home,
+    host::{DISK, settings},
+    host_in,
+};
+
+/// Starts a leader whose state database is behind after any submit.
+fn cold_host(home: &Home, uncommitted_bytes_max: usize) -> Host {
+    host_in(home, uncommitted_bytes_max, LogCompaction::default().cold())
+}
+
+fn wal_bytes(home: &Home) -> u64 {
+    home.data().join("state.db-wal").metadata().unwrap().len()
+}
 
 #[test]
 fn an_unfit_follower_says_so_without_showing_a_term_that_is_not_on_its_disk() {
@@ -42,7 +56,8 @@ fn an_unfit_follower_says_so_without_showing_a_term_that_is_not_on_its_disk() {
 
 #[test]
 fn backpressure_holds_only_new_data_and_drops_callers_that_leave() {
-    let mut host = Host::new(5_000);
+    let home = Home::in_memory();
+    let mut host = cold_host(&home, 5_000);
     // The first is being written, and the second puts the state database behind.
     (0..2).for_each(|_| _ = host.submit(1_000));
     let before = host.last_entry();
@@ -60,7 +75,8 @@ fn backpressure_holds_only_new_data_and_drops_callers_that_leave() {
 
 #[test]
 fn submits_wait_for_a_slow_log_until_they_take_too_much_memory() {
-    let mut host = Host::with_compaction(8 << 20, LogCompaction::default());
+    let home = Home::in_memory();
+    let mut host = host_in(&home, 8 << 20, LogCompaction::default());
     let job = NewJob { handler: "echo".into(), payload: vec![0; 1 << 20].into(), ..NewJob::default() };
     let first_refused = (1..=99).find(|number| {
         let submit = Proposal::of(Op::Submit(Submit::of(vec![job.clone()])));
@@ -77,7 +93,8 @@ fn submits_wait_for_a_slow_log_until_they_take_too_much_memory() {
 
 #[test]
 fn held_submits_enter_the_log_only_as_fast_as_it_has_room() {
-    let mut host = Host::new(5_000);
+    let home = Home::in_memory();
+    let mut host = cold_host(&home, 5_000);
     let tickets = [(); 30].map(|()| host.submit(1_000));
     host.end_state_tasks();
     assert!(tickets.iter().all(|ticket| host.responses[ticket].is_ok()));
@@ -85,7 +102,8 @@ fn held_submits_enter_the_log_only_as_fast_as_it_has_room() {
 
 #[test]
 fn when_the_caller_of_a_backup_has_left_the_database_is_thawed_without_holding_up_submits() {
-    let mut host = Host::new(1 << 20);
+    let home = Home::in_memory();
+    let mut host = cold_host(&home, 1 << 20);
     let (ticket, sealed) = host.begin_backup();
     host.finished(sealed);
     host.run();
@@ -113,7 +131,8 @@ fn when_the_caller_of_a_backup_has_left_the_database_is_thawed_without_holding_u
 
 #[test]
 fn writes_wait_before_they_take_the_space_that_a_checkpoint_needs() {
-    let mut host = Host::new(8 << 20);
+    let home = Home::in_memory();
+    let mut host = cold_host(&home, 8 << 20);
     let (backup, sealed) = host.begin_backup();
     host.finished(sealed);
     host.responses.remove(&backup);
@@ -123,7 +142,7 @@ fn writes_wait_before_they_take_the_space_that_a_checkpoint_needs() {
         host.end_state_tasks();
         ticket
     });
-    assert!(host.drive.file_bytes("state.db-wal").unwrap() < 600_000);
+    assert!(wal_bytes(&home) < 600_000);
     host.scheduler.tick(2_000, false, 1, DISK);
     host.run();
     assert!(!host.scheduler.replica().raft().may_lead(NodeId(1)), "a checkpoint that holds writes for 20 s hangs");
@@ -134,7 +153,8 @@ fn writes_wait_before_they_take_the_space_that_a_checkpoint_needs() {
 
 #[test]
 fn a_backup_is_refused_if_the_disk_hangs_after_it_has_begun() {
-    let mut host = Host::new(1 << 20);
+    let home = Home::in_memory();
+    let mut host = cold_host(&home, 1 << 20);
     let (ticket, sealed) = host.begin_backup();
     host.now_ms += 30_000;
     host.run();
@@ -145,21 +165,23 @@ fn a_backup_is_refused_if_the_disk_hangs_after_it_has_begun() {
 
 #[test]
 fn a_backup_is_given_up_before_the_writes_beside_it_fill_the_disk() {
-    let mut host = Host::new(8 << 20);
+    let home = Home::in_memory();
+    let mut host = cold_host(&home, 8 << 20);
     let (backup, sealed) = host.begin_backup();
     for _ in 0..5 {
         let ticket = host.submit(900_000);
         host.end_state_tasks();
         assert!(host.responses[&ticket].is_ok());
     }
-    assert_eq!(host.drive.file_bytes("state.db-wal"), Some(0));
+    assert_eq!(wal_bytes(&home), 0);
     host.finished(sealed);
     assert!(matches!(host.responses[&backup], Err(Refused::Full(_))));
 }
 
 /// Submits jobs of 1 KB, and cancels each after `in_flight` further ones. Returns the number of jobs in each write.
 fn jobs_of_writes(jobs: u64, in_flight: u64) -> Vec<usize> {
-    let mut host = Host::with_compaction(8 << 20, LogCompaction::default());
+    let home = Home::in_memory();
+    let mut host = host_in(&home, 8 << 20, LogCompaction::default());
     let mut writes = Vec::new();
     for id in 1..=jobs {
         host.submit(1_000);
@@ -190,7 +212,8 @@ fn jobs_in_flight_are_not_all_written_twice() {
 
 /// Counts the state writes in 5 s, at a load so low that only the timer triggers them.
 fn writes_at_low_load(in_flight: u64) -> usize {
-    let mut host = Host::with_compaction(8 << 20, LogCompaction::default());
+    let home = Home::in_memory();
+    let mut host = host_in(&home, 8 << 20, LogCompaction::default());
     let mut writes = 0;
     for id in 1..=500 {
         host.submit(10);
@@ -216,7 +239,8 @@ fn many_jobs_in_flight_lengthen_the_interval_between_writes() {
 /// Submits the given number of jobs to each queue, and returns how many each claim gets. All claims arrive in one
 /// round, ask for 8 jobs, and wait only 1 ms.
 fn shares(jobs: &[(&str, usize)], claimed_queues: [&str; 4]) -> [usize; 4] {
-    let mut host = Host::with_compaction(8 << 20, LogCompaction::default());
+    let home = Home::in_memory();
+    let mut host = host_in(&home, 8 << 20, LogCompaction::default());
     for (queue, count) in jobs {
         let job = NewJob { handler: "echo".into(), queue: (*queue).into(), ..NewJob::default() };
         host.ask(Proposal::of(Op::Submit(Submit::of(vec![job; *count]))).into());
@@ -255,7 +279,8 @@ fn claims_for_other_queues_shrink_no_share() {
 
 #[test]
 fn a_backup_does_not_wait_for_the_next_regular_write() {
-    let mut host = Host::with_compaction(1 << 20, LogCompaction::default());
+    let home = Home::in_memory();
+    let mut host = host_in(&home, 1 << 20, LogCompaction::default());
     let written_after_tick = |host: &mut Host| {
         host.scheduler.tick(1, false, 1, DISK);
         host.run();

@@ -4,7 +4,7 @@ use std::fs;
 
 use raftdeck_replica::storage::{Directory, advance_generation, rescue::restore};
 
-use super::home::{Home, append, entries, with_entries, write};
+use crate::home::{Home, append, entries, with_entries, write};
 
 /// Copies a directory with two entries, appends two more, and puts the copy back. Returns the storage id.
 fn restored() -> (Home, String) {

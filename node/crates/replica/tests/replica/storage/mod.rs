@@ -5,7 +5,6 @@ mod crash;
 mod deleted;
 mod flips;
 mod groups;
-mod home;
 mod old_copy;
 mod paused;
 mod release;
@@ -20,14 +19,14 @@ mod volume;
 use std::{fs, os::unix::fs::FileExt as _};
 
 use raftdeck_jobs::{Cancel, CancelOutcome, JobId, Op, Reply};
-use raftdeck_raft::{Entry, EntryKind, HardState, Index, LogStart, Write, WriteSeq};
+use raftdeck_raft::{Entry, EntryKind, HardState, Write, WriteSeq};
 use raftdeck_replica::{
     group::{self, Command},
     storage::{Directory, StorageError},
 };
 use tokio_rusqlite::rusqlite::{Connection, params};
 
-use self::home::{Home, append, damage, entries, entry, hard, persist, start, with_entries, write};
+use crate::home::{Home, append, damage, entries, entry, hard, persist, start, with_entries, write};
 
 #[test]
 fn the_log_survives_a_restart() {
@@ -385,7 +384,8 @@ fn a_start_with_little_memory_loads_only_the_entries_that_it_needs() {
         }
         drop(opened);
         let files = Directory::open(&home.data()).unwrap();
-        let node = raftdeck_replica::storage::open_with_budget(&files, 1, &home::identity(1), five_entries).unwrap();
+        let node =
+            raftdeck_replica::storage::open_with_budget(&files, 1, &crate::home::identity(1), five_entries).unwrap();
         let found = node.groups[0].found.clone();
         assert_eq!((&found.entries, found.hard), (&entries(first..=30, 3), hard(3)));
         assert_eq!(found.start.membership.contains(raftdeck_raft::NodeId(17)), first > 17);

@@ -5,10 +5,8 @@ use std::{fs, sync::atomic::Ordering};
 use raftdeck_raft::{GroupId, HardState, NodeId, StorageId};
 use raftdeck_replica::storage::{Directory, LoadedLog, OpenedNode, advance_generation, open_groups};
 
-use super::{
-    crash::Failing,
-    home::{Home, damage, entries, hard, identity, start, write},
-};
+use super::crash::Failing;
+use crate::home::{Home, damage, entries, hard, identity, start, write};
 
 /// Group 1 has bound the node to its volume. Group 2 accepts any directory.
 const GROUPS: usize = 2;

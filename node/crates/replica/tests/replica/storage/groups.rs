@@ -5,7 +5,7 @@ use raftdeck_replica::storage::{Directory, OpenedNode, open_groups};
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use tokio_rusqlite::rusqlite::Connection;
 
-use super::home::{Home, entries, identity, start, write};
+use crate::home::{Home, entries, identity, start, write};
 
 const GROUPS: usize = 4;
 

@@ -12,10 +12,8 @@ use raftdeck_raft::{GroupId, HardState, LogStart, Write};
 use raftdeck_replica::storage::{Directory, Files, MarkFile, StorageError, open, open_groups};
 use tokio_rusqlite::rusqlite::Connection;
 
-use super::{
-    home::{Home, damage, entries, entry, hard, identity, persist, start, with_entries, write},
-    snapshots::{install, install_in, taken},
-};
+use super::snapshots::{install, install_in, taken};
+use crate::home::{Home, damage, entries, entry, hard, identity, persist, start, with_entries, write};
 
 /// A drive that fails after some steps: writes and syncs of the mark, writes beside the directory, and renames and removals
 /// of files. Earlier steps are kept.

@@ -21,7 +21,7 @@ use raftdeck_test_support::{directory::TestDirectory, released};
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use tokio_rusqlite::rusqlite::Connection;
 
-use super::home::{Home, append, identity, start, write};
+use crate::home::{Home, append, identity, start, write};
 
 const JOBS: u64 = 60;
 

@@ -17,7 +17,7 @@ use raftdeck_replica::{
 use raftdeck_state_machine::LogFormat;
 use raftdeck_test_support::noise;
 
-use super::home::{Home, start, with_entries};
+use crate::home::{Home, start, with_entries};
 
 fn apply(node: &mut Opened, op: impl Into<group::GroupOp>) {
     let index = node.machine.applied() + 1;

@@ -10,7 +10,7 @@ use raftdeck_replica::storage::{
 };
 use raftdeck_shared::wire::BackupHeader;
 
-use super::home::{Home, append, damage, entries, finish_jobs, persist, with_entries, write};
+use crate::home::{Home, append, damage, entries, finish_jobs, persist, with_entries, write};
 
 fn in_cluster(cluster_id: &str, node: u64) -> Identity {
     Identity { cluster_id: cluster_id.into(), node: NodeId(node) }

@@ -4,7 +4,7 @@ use raftdeck_jobs::{NewJob, Op, Reply, SessionCall, Submit, limits::SESSION_TTL_
 use raftdeck_replica::group::{Command, Reply as AnyReply};
 use raftdeck_state_machine::Answer;
 
-use super::home::{Home, append, entries, start, write};
+use crate::home::{Home, append, entries, start, write};
 
 #[test]
 fn sessions_survive_a_restart() {

@@ -13,7 +13,6 @@ use raftdeck_replica::{
     },
 };
 use raftdeck_shared::{cluster::ClusterFile, wire::DiskSpace};
-use raftdeck_sim::disk::vfs::Drive;
 
 pub(crate) const DISK: DiskSpace = DiskSpace { free_bytes: 1 << 20, limit_bytes: 0 };
 
@@ -33,9 +32,9 @@ pub(crate) fn settings(members: Membership, compaction: LogCompaction) -> Settin
     }
 }
 
-pub(crate) struct Host {
+pub(crate) struct Host<F> {
     pub(crate) scheduler: Scheduler,
-    pub(crate) drive: Drive,
+    pub(crate) files: F,
     pub(crate) opened: Opened,
     pub(crate) state_task: Option<StateTask>,
     pub(crate) file_task: Option<FileTask>,
@@ -45,21 +44,17 @@ pub(crate) struct Host {
     pub(crate) responses: BTreeMap<Ticket, Response>,
 }
 
-impl Host {
-    /// The leader of a group with one node, whose state database is behind after any submit.
-    pub(crate) fn new(uncommitted_bytes_max: usize) -> Host {
-        Host::with_compaction(uncommitted_bytes_max, LogCompaction::default().cold())
-    }
-
-    pub(crate) fn with_compaction(uncommitted_bytes_max: usize, compaction: LogCompaction) -> Host {
-        let (node, group, drive) = (NodeId(1), GroupId::FIRST, Drive::new(1));
+impl<F: Files> Host<F> {
+    /// Starts the leader of a group with one node.
+    pub(crate) fn on(files: F, uncommitted_bytes_max: usize, compaction: LogCompaction) -> Host<F> {
+        let (node, group) = (NodeId(1), GroupId::FIRST);
         let mut settings = settings(Membership::from_voters([node]), compaction);
         settings.raft.uncommitted_bytes_max = uncommitted_bytes_max;
-        let opened = storage::open(&drive, &Identity { cluster_id: "x".into(), node }).unwrap();
+        let opened = storage::open(&files, &Identity { cluster_id: "x".into(), node }).unwrap();
         let scheduler = Scheduler::new(settings, Restart::default(), new_machine(group), DISK);
         let mut host = Host {
             scheduler,
-            drive,
+            files,
             opened,
             state_task: None,
             file_task: None,
@@ -96,7 +91,7 @@ impl Host {
     }
 
     pub(crate) fn perform(&mut self, task: Task) -> Done {
-        let files = GroupFiles { files: &self.drive as &dyn Files, group: GroupId::FIRST };
+        let files = GroupFiles { files: &self.files as &dyn Files, group: GroupId::FIRST };
         let disk = GroupDisk { group: GroupId::FIRST, files, store: &self.opened.state_store, chunk_bytes: 1 << 20 };
         match task {
             Task::State(task) => Done::State(disk.run_state(&mut self.opened.state, task).unwrap()),

@@ -12,10 +12,8 @@ use raftdeck_replica::{
 use raftdeck_shared::cluster::{JobSettings, QueueSettings};
 use raftdeck_state_machine::{Call, Feature, LogFormat, Skipped};
 
-use super::{
-    deleted::{listed, stored},
-    home::{Home, append, entries, start, write},
-};
+use super::deleted::{listed, stored};
+use crate::home::{Home, append, entries, start, write};
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 

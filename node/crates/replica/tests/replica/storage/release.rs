@@ -4,18 +4,17 @@
 use std::{fs, path::Path};
 
 use raftdeck_jobs::{JobId, JobState, Op, PauseQueue};
-use raftdeck_raft::{Entry, EntryKind, Index, Term};
+use raftdeck_raft::EntryKind;
 use raftdeck_replica::group::Command;
-use raftdeck_test_support::cluster::Cluster;
 
-use super::home::{Home, append, start, write};
+use crate::home::{Home, start};
 
 /// The state hash that `raftdeck status` of that release printed before the kill.
 const STATE_HASH: u64 = 0x0eae_82a9_2d6a_d4fa;
 
 fn release_0_1() -> Home {
     let home = Home::new();
-    let written = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/storage/release_0_1");
+    let written = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/replica/storage/release_0_1");
     fs::copy(written.join("n1.id"), home.0.path().join("n1.id")).unwrap();
     fs::create_dir(home.data()).unwrap();
     for file in ["log.db", "mark", "state.db"] {

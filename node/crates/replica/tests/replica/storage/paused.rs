@@ -3,7 +3,7 @@
 use raftdeck_jobs::{Op, PauseQueue};
 use raftdeck_replica::group::Command;
 
-use super::home::{Home, append, entries, start, write};
+use crate::home::{Home, append, entries, start, write};
 
 fn pause(queue: &str, paused: bool) -> Command {
     Command::of(1000, Op::PauseQueue(PauseQueue { queue: queue.into(), paused }), None)

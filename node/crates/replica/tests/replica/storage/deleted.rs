@@ -9,7 +9,7 @@ use raftdeck_replica::{
 };
 use raftdeck_state_machine::Call;
 
-use super::home::{Home, append, entries, finish, finish_jobs, start, write};
+use crate::home::{Home, append, entries, finish, finish_jobs, start, write};
 
 #[test]
 fn a_missing_job_that_was_not_deleted_is_reported_as_corruption() {
