@@ -95,6 +95,9 @@ async fn fetch(page: &Page<'_>, request: &ListRequest) -> Result<Vec<Job>, Failu
     let mut jobs = Vec::new();
     let keep = |reply: ListReply| jobs.extend(reply.jobs.into_iter().filter(|job| page.ids.contains(&job.id)));
     list(page.group, request, page.ids.clone(), keep).await?;
+    if jobs.iter().any(|job| job.options.is_none()) {
+        return Err("a node of an older release does not list payloads: finish the upgrade first".into());
+    }
     Ok(jobs)
 }
 
