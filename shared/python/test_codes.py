@@ -4,6 +4,7 @@ import os
 import pickle
 import subprocess
 import sys
+from unittest.mock import MagicMock
 
 import grpc
 import pytest
@@ -87,6 +88,11 @@ def test_no_module_imports_grpc_and_neither_does_a_refusal_from_a_process_that_h
     refusal = Refused(grpc.StatusCode.NOT_FOUND, "no such job")
     assert refusal.code is StatusCode.NOT_FOUND
     run(EVERY_MODULE, stdin=pickle.dumps(refusal))
+
+
+def test_a_mock_of_grpc_does_not_replace_the_codes(monkeypatch):
+    monkeypatch.setitem(sys.modules, "grpc", MagicMock())
+    assert StatusCode.NOT_FOUND.value == (5, "not found")
 
 
 def test_a_client_and_a_worker_need_no_grpcio(cluster, without_grpcio):

@@ -12,8 +12,9 @@ from typing import Any
 
 
 def _codes_of_grpcio() -> Any:
-    """Returns `grpc.StatusCode`, or None if the program has not imported it."""
-    return getattr(sys.modules.get("grpc"), "StatusCode", None)
+    """Returns `grpc.StatusCode`, or None if the program has not imported it, or has replaced it with a mock."""
+    codes = getattr(sys.modules.get("grpc"), "StatusCode", None)
+    return codes if isinstance(codes, EnumMeta) else None
 
 
 class _SharedWithGrpcio(EnumMeta):
