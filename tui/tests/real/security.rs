@@ -306,7 +306,7 @@ async fn forged_messages_in_the_name_of_a_node_change_nothing() {
             storage_id: from.storage_id.clone(),
             protocol: 1,
             groups: 1,
-            log_format: 8,
+            log_format: 9,
             ..Default::default()
         };
         let batch = wire::MessageBatch { messages, clock_ms: to.at_ms, ..Default::default() };
