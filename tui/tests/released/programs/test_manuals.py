@@ -23,10 +23,7 @@ BY_HAND = {
 }
 
 # The upgrade steps of the changelog, in the same form.
-UPGRADE_STEPS = {
-    # The page takes this backup without a quorum.
-    r"^raftdeck backup survivor\.backup": r"\g<0> --accept-data-loss",
-}
+UPGRADE_STEPS = {}
 
 
 def pages():
