@@ -30,13 +30,14 @@ def environment(package, **more):
 
 @each_package
 @each_number_of_groups
-def test_the_worker_and_the_client_of_the_readme(package, groups, own_cluster):
+def test_the_worker_and_the_client_of_the_readme(package, groups, own_cluster, tmp_path):
     own_cluster.up("--nodes", "3", "--groups", groups)
     worker, client, *_ = code_blocks(source() / "shared/python/README.md", "python")
-    variables = environment(package, RAFTDECK_CONNECT=own_cluster.addresses())
-    with running(sys.executable, "-c", worker, env=variables):
-        until(lambda: own_cluster.call("submit", "greet", "first").returncode == 0)
-        assert run(sys.executable, "-c", client, env=variables, timeout=TIMEOUT) == "Hello, Ada!\n"
+    (tmp_path / "app.py").write_text(worker)
+    options = {"env": environment(package, RAFTDECK_CONNECT=own_cluster.addresses()), "cwd": tmp_path}
+    with running(sys.executable, "-m", "raftdeck", "worker", "app:worker", **options):
+        until(lambda: own_cluster.json("workers")["workers"])
+        assert run(sys.executable, "-c", client, timeout=TIMEOUT, **options) == "Hello, Ada!\n"
 
 
 @each_package
