@@ -25,6 +25,7 @@ use raftdeck_replica::{
     storage::{StorageError, rescue::recovery::RecoveryOutcome, snapshot::sealed::Sealed},
 };
 use raftdeck_shared::wire::DiskSpace;
+use raftdeck_types::LogTime;
 use raftdeck_users::Users;
 use thiserror::Error;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -91,7 +92,7 @@ fn applied(answer: Answer) -> Applied<Reply> {
 #[derive(Debug)]
 pub(crate) enum PeerEvent {
     /// A Raft message, with the sender's clock at the time of sending (Unix milliseconds).
-    Message(Envelope, u64),
+    Message(Envelope, LogTime),
     /// Whether the peer is low on disk space.
     DiskSpace(NodeId, Option<DiskSpace>),
     /// The newest log format that the peer can read, and its memory budget for jobs and keys (0 if not reported).
@@ -328,7 +329,7 @@ impl Handle {
     }
 
     /// Delivers a peer's message, along with the peer's clock reading. Waits while the queue is full.
-    pub async fn deliver(&self, message: Envelope, unix_ms: u64) {
+    pub async fn deliver(&self, message: Envelope, unix_ms: LogTime) {
         let _ = self.peers.send(PeerEvent::Message(message, unix_ms)).await; // Fails only when the node stops.
     }
 

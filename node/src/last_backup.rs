@@ -15,6 +15,7 @@ use std::{
 };
 
 use raftdeck_shared::{system::flush, task};
+use raftdeck_types::WallTime;
 
 const FILE: &str = "last-backup";
 
@@ -33,14 +34,14 @@ impl LastBackup {
         LastBackup { path: Mutex::new(path), at_ms: AtomicU64::new(at_ms) }
     }
 
-    pub(crate) fn at_ms(&self) -> Option<u64> {
+    pub(crate) fn at_ms(&self) -> Option<WallTime> {
         let at_ms = self.at_ms.load(Ordering::Relaxed);
-        (at_ms > 0).then_some(at_ms)
+        (at_ms > 0).then_some(WallTime(at_ms))
     }
 
     /// Records a backup. If the write fails, the node still reports the new time until it restarts.
-    pub(crate) async fn record(self: &Arc<Self>, at_ms: u64) -> io::Result<()> {
-        self.at_ms.store(at_ms, Ordering::Relaxed);
+    pub(crate) async fn record(self: &Arc<Self>, at_ms: WallTime) -> io::Result<()> {
+        self.at_ms.store(at_ms.0, Ordering::Relaxed);
         let this = Arc::clone(self);
         task::spawn_blocking(move || this.write()).await?
     }

@@ -17,7 +17,7 @@ use raftdeck_shared::{
     task,
     wire::ReloadReply,
 };
-use raftdeck_types::duration::millis;
+use raftdeck_types::{WallTime, duration::millis};
 use serde_json::Value;
 use tokio::{
     sync::{Notify, watch},
@@ -106,8 +106,10 @@ impl Reloader {
     }
 
     /// Returns the end of the certificate in use, or 0 without TLS.
-    pub(crate) fn certificate_expires_ms(&self) -> u64 {
-        self.tls.as_ref().map_or(0, |tls| millis(tls.expires().duration_since(UNIX_EPOCH).unwrap_or_default()))
+    pub(crate) fn certificate_expires_ms(&self) -> WallTime {
+        self.tls.as_ref().map_or(WallTime::ZERO, |tls| {
+            WallTime(millis(tls.expires().duration_since(UNIX_EPOCH).unwrap_or_default()))
+        })
     }
 
     /// Reloads on every SIGHUP. In between, keeps [`Reloader::needs_restart`] up to date. Never returns.

@@ -30,7 +30,7 @@ use raftdeck_shared::{
     identity::Role,
 };
 use raftdeck_text::{count, duration, host, ms, shell_line, shell_path};
-use raftdeck_types::round_trip;
+use raftdeck_types::{Millis, round_trip};
 use serde::Serialize;
 
 use crate::backups::restore::SourceBackup;
@@ -213,15 +213,21 @@ impl Init {
         let cluster_id = self.name.clone().unwrap_or_else(new_cluster_id);
         check_name("--name", &cluster_id).map_err(Failure::Usage)?;
         let default = Timing::default();
-        let election_min_ms = round_trip::election_min_ms(ms(self.round_trip)).max(default.election_min_ms);
+        let election_min_ms =
+            round_trip::election_min_ms(Millis(ms(self.round_trip))).max(Millis(default.election_min_ms));
         // Send about a dozen heartbeats per election timeout, so that a few lost ones do not start an election.
-        let heartbeat_ms = (election_min_ms / 12).max(default.heartbeat_ms);
+        let heartbeat_ms = (election_min_ms / 12).max(Millis(default.heartbeat_ms));
         let groups = GroupSettings::default();
         let ipv6_hosts = ipv6_only(&self.hosts);
         let mut file = ClusterFile {
             cluster_id,
             tls: Some(TlsSettings { certificates: DIRECTORY.into(), ..TlsSettings::default() }),
-            timing: Timing { heartbeat_ms, election_min_ms, election_max_ms: 2 * election_min_ms, ..default },
+            timing: Timing {
+                heartbeat_ms: heartbeat_ms.0,
+                election_min_ms: election_min_ms.0,
+                election_max_ms: (2 * election_min_ms).0,
+                ..default
+            },
             groups: match self.groups {
                 1 => groups,
                 many => GroupSettings { count: many.into(), replicas: groups.replicas.min(count), ..groups },
@@ -237,7 +243,7 @@ impl Init {
             source.apply_to(&mut file, self.handlers.is_none())?;
         }
         // A lease must outlast an election.
-        file.executor.lease_ms = file.executor.lease_ms.max(8 * election_min_ms);
+        file.executor.lease_ms = file.executor.lease_ms.max((8 * election_min_ms).0);
         Ok(file)
     }
 

@@ -5,6 +5,7 @@ use std::{hint::black_box, time::Duration};
 use raftdeck_jobs::{Ack, Acks, Claim, NewJob, Op, Reply, Submit};
 use raftdeck_replica::group::{self, Command, Machine};
 use raftdeck_state_machine::Call;
+use raftdeck_types::{Millis, Stamp};
 
 use crate::turns::{Work, timed};
 
@@ -17,7 +18,14 @@ pub(crate) fn submit(jobs: usize) -> Op {
 
 pub(crate) fn claim(jobs: u32) -> Op {
     let (queues, handlers) = (vec!["default".into()], vec!["bench".into()]);
-    Op::Claim(Claim { worker: "bench".into(), queues, handlers, max_jobs: jobs, lease_ms: 10_000, round_robin: false })
+    Op::Claim(Claim {
+        worker: "bench".into(),
+        queues,
+        handlers,
+        max_jobs: jobs,
+        lease_ms: Millis(10_000),
+        round_robin: false,
+    })
 }
 
 /// Builds an ack for all jobs of a claim.
@@ -28,7 +36,7 @@ pub(crate) fn ack(claimed: &Reply) -> Op {
 }
 
 pub(crate) fn apply(machine: &mut Machine, op: Op) -> Reply {
-    let applied = machine.apply(machine.applied() + 1, &Command::of(STAMP_MS, op, None));
+    let applied = machine.apply(machine.applied() + 1, &Command::of(Stamp(STAMP_MS), op, None));
     match applied.answers.into_iter().next().expect("an answer for each call").reply {
         group::Reply::Jobs(reply) => reply,
         reply => panic!("{reply:?}"),
@@ -41,7 +49,7 @@ pub(crate) struct Bytes(Command);
 impl Bytes {
     pub(crate) fn new() -> Bytes {
         let call = Call::of(submit(1));
-        Bytes(Command { stamp_ms: STAMP_MS, elapsed_ms: None, calls: vec![call; 64] })
+        Bytes(Command { stamp_ms: Stamp(STAMP_MS), elapsed_ms: None, calls: vec![call; 64] })
     }
 }
 

@@ -13,6 +13,7 @@ use std::{
 };
 
 use raftdeck_platform::{address_book::AddressBook, clock::wall_ms, telemetry::refusals::RecentRefusals};
+use raftdeck_types::WallTime;
 use raftdeck_users::{Certified, Denial, Proof};
 use tokio::sync::watch;
 use tonic::{Request, Status, codegen::http};
@@ -79,8 +80,8 @@ pub(crate) struct Caller {
     /// The node that forwarded this request used permissions that the caller no longer has.
     is_outdated: bool,
     /// When the caller's access token expires, if it uses one.
-    expires_ms: Option<u64>,
-    pub(super) certificate_expires_ms: Option<u64>,
+    expires_ms: Option<WallTime>,
+    pub(super) certificate_expires_ms: Option<WallTime>,
     /// Limits this connection's waiting claims. `None` if the caller is connected to another node.
     waiting: Option<Arc<ConnectionPolls>>,
     quota: Option<Arc<Quota>>,
@@ -257,8 +258,7 @@ impl Caller {
     async fn until_expired(&self) {
         let Some(expires_ms) = self.expires_ms else { return std::future::pending().await };
         while !self.has_expired() {
-            tokio::time::sleep(Duration::from_millis(expires_ms.saturating_sub(wall_ms())).min(EXPIRY_CHECK_INTERVAL))
-                .await;
+            tokio::time::sleep(Duration::from(expires_ms - wall_ms()).min(EXPIRY_CHECK_INTERVAL)).await;
         }
     }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use raftdeck_platform::{address_book::AddressBook, faults::Faults, telemetry::refusals::RecentRefusals};
 use raftdeck_shared::calls::{CLUSTER_HEADER, other_cluster};
+use raftdeck_types::WallTime;
 use tokio::{io, net::TcpStream, sync::watch};
 use tonic::{Status, codegen::http::HeaderMap};
 
@@ -141,10 +142,10 @@ impl Gate {
 }
 
 /// Returns the certificate's expiry time, if the handshake failed because the caller's certificate has expired.
-fn expired_at_ms(error: &io::Error) -> Option<u64> {
+fn expired_at_ms(error: &io::Error) -> Option<WallTime> {
     match error.get_ref()?.downcast_ref()? {
         rustls::Error::InvalidCertificate(rustls::CertificateError::ExpiredContext { not_after, .. }) => {
-            Some(not_after.as_secs().saturating_mul(1000))
+            Some(WallTime(not_after.as_secs().saturating_mul(1000)))
         }
         _ => None,
     }

@@ -8,11 +8,12 @@ use std::{
     sync::{Arc, Mutex, MutexGuard},
 };
 
+use raftdeck_types::WallTime;
 use raftdeck_users::{CERTIFICATE_NAMES_MAX, Certificate, CertificateKind};
 use tokio::sync::Notify;
 
 /// The latest expiry for each name and kind.
-type Expiries = BTreeMap<(Arc<str>, CertificateKind), u64>;
+type Expiries = BTreeMap<(Arc<str>, CertificateKind), WallTime>;
 
 #[derive(Debug, Default)]
 pub(crate) struct Presented {

@@ -6,6 +6,7 @@ use prost::Message as _;
 use prost_types::FileDescriptorSet;
 use raftdeck_raft::NodeId;
 use raftdeck_shared::{identity::Role, wire::DESCRIPTORS};
+use raftdeck_types::LogTime;
 use raftdeck_users::Grant;
 
 use super::*;
@@ -142,7 +143,9 @@ fn a_disabled_name_is_refused_also_in_a_certificate_of_another_ca() {
     let put = || caller.enter(&mut tonic::codegen::http::Request::post("/etcdserverpb.KV/Put").body(()).unwrap());
     let open = put().unwrap();
     let disable = raftdeck_users::Op { user: "app".into(), change: raftdeck_users::Change::Disable };
-    inbox.users.send_modify(|users| users.apply(&disable, raftdeck_state_machine::At { index: 1, now_ms: 1 }).unwrap());
+    inbox
+        .users
+        .send_modify(|users| users.apply(&disable, raftdeck_state_machine::At { index: 1, now: LogTime(1) }).unwrap());
     assert_eq!(put().unwrap_err().message(), "user app is disabled or removed");
     assert!(open.caller.check_unchanged().is_err());
 }

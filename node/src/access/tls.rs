@@ -19,6 +19,7 @@ use raftdeck_shared::{
     identity::{Identity, Owner, has_all_keys},
     issuer, task,
 };
+use raftdeck_types::WallTime;
 use raftdeck_users::{CertificateKind, Certified};
 use rustls::{
     RootCertStore, ServerConfig,
@@ -259,10 +260,10 @@ impl Tls {
     }
 }
 
-pub(super) fn expires_ms(chain: &[CertificateDer<'_>]) -> Option<u64> {
+pub(super) fn expires_ms(chain: &[CertificateDer<'_>]) -> Option<WallTime> {
     // Unlike webpki, this parser supports X.509 version 1 certificates, which the etcd port accepts.
     let (_, parsed) = parse_x509_certificate(chain.first()?).ok()?;
-    Some(u64::try_from(parsed.validity().not_after.timestamp()).ok()?.saturating_mul(1000))
+    Some(WallTime(u64::try_from(parsed.validity().not_after.timestamp()).ok()?.saturating_mul(1000)))
 }
 
 impl Servers {

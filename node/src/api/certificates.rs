@@ -14,6 +14,7 @@ use raftdeck_shared::{
     issuer::RECORDED_AT_ONCE_MAX,
     wire,
 };
+use raftdeck_types::WallTime;
 use raftdeck_users::{Certificate, CertificateKind, Change, Op};
 use tokio::time::sleep;
 use tonic::Status;
@@ -55,15 +56,13 @@ pub(super) async fn report_presented(context: Arc<GroupContext>, tls: Arc<Tls>, 
 async fn report_batch(context: &GroupContext, tls: &Tls, client: &Client) -> Result<(), ClientError> {
     let mut batch = tls.presented.pending();
     batch.truncate(RECORDED_AT_ONCE_MAX);
-    let now_ms = wall_ms();
+    let now = wall_ms();
     let mut missing = Vec::new();
     for (name, certificate) in &batch {
         let users = context.handle.users();
         let recorded = users.certificates();
         // Drop names that do not fit. The certificate list shows that it is full.
-        if recorded.would_add(name, *certificate, now_ms)
-            && recorded.check_capacity(name, certificate.kind, now_ms).is_ok()
-        {
+        if recorded.would_add(name, *certificate, now) && recorded.check_capacity(name, certificate.kind, now).is_ok() {
             missing.push(to_wire(name, *certificate));
         }
     }
@@ -84,11 +83,11 @@ pub(super) async fn record(context: &GroupContext, reported: &[wire::ClientCerti
     }
     // Confirm that we are the leader, even if there turns out to be nothing to write.
     call::read_barrier(context, 0).await?;
-    let now_ms = wall_ms();
+    let now = wall_ms();
     let mut proposals = Vec::new();
     for one in reported {
         let certificate = from_wire(one)?;
-        if context.handle.users().certificates().would_add(&one.name, certificate, now_ms) {
+        if context.handle.users().certificates().would_add(&one.name, certificate, now) {
             let op = Op { user: one.name.as_str().into(), change: Change::RecordCertificate(certificate) };
             proposals.push(propose(context, op));
         }
@@ -105,12 +104,12 @@ async fn propose(context: &GroupContext, op: Op) -> Result<u64, Status> {
 
 /// Returns the unexpired certificates that are in the log, or pending at this node.
 pub(super) fn list(context: &GroupContext, tls: &Tls) -> Vec<wire::ClientCertificate> {
-    let now_ms = wall_ms();
+    let now = wall_ms();
     let mut all = tls.presented.pending();
-    for (name, certificate) in context.handle.users().certificates().unexpired(now_ms) {
+    for (name, certificate) in context.handle.users().certificates().unexpired(now) {
         all.push((name.as_str().into(), certificate));
     }
-    all.retain(|(_, certificate)| certificate.expires_ms > now_ms);
+    all.retain(|(_, certificate)| certificate.expires_ms > now);
     // Sort by expiry, so that the longest-lived certificate for each name and kind overwrites the others.
     all.sort_by_key(|(_, certificate)| certificate.expires_ms);
     let mut listed = BTreeMap::new();
@@ -131,7 +130,7 @@ pub(super) fn recording(context: &GroupContext) -> wire::CertificateRecording {
 
 fn to_wire(name: &str, certificate: Certificate) -> wire::ClientCertificate {
     let mut message =
-        wire::ClientCertificate { name: name.to_owned(), expires_ms: certificate.expires_ms, ..Default::default() };
+        wire::ClientCertificate { name: name.to_owned(), expires_ms: certificate.expires_ms.0, ..Default::default() };
     if let CertificateKind::Client { role, issuer } | CertificateKind::CeleryClient { role, issuer } = certificate.kind
     {
         message.celery_keys_only = matches!(certificate.kind, CertificateKind::CeleryClient { .. });
@@ -156,5 +155,5 @@ fn from_wire(message: &wire::ClientCertificate) -> Result<Certificate, Status> {
         let invalid = |expected| Status::invalid_argument(format!("role is \"{:.64}\", {expected}", message.role));
         CertificateKind::client(message.role.parse().map_err(invalid)?, message.issuer, !message.celery_keys_only)
     };
-    Ok(Certificate { kind, expires_ms: message.expires_ms })
+    Ok(Certificate { kind, expires_ms: WallTime(message.expires_ms) })
 }

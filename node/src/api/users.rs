@@ -12,6 +12,7 @@ use raftdeck_shared::{
     wire::{self, access_server::Access, change_user_request::Change as RequestedChange, operator_request},
 };
 use raftdeck_state_machine::At;
+use raftdeck_types::Millis;
 use raftdeck_users::{ALL_KEYS, Change, Grant, Op, Refusal, Role, Token, User};
 use tokio::time::{sleep, timeout};
 use tonic::{Request, Response, Status};
@@ -26,7 +27,7 @@ use crate::{
 };
 
 /// Maximum token lifetime: ten years.
-const TOKEN_MS_MAX: u64 = 3650 * 24 * 60 * 60 * 1000;
+const TOKEN_MS_MAX: Millis = Millis::DAY.times(3650);
 
 /// Limits on a user's key prefixes. They are kept small because every key-value write by the user logs them.
 const KEY_PREFIXES_MAX: usize = 16;
@@ -99,7 +100,7 @@ impl Access for AccessService {
         let op = with_default_keys(&self.context, op).await?;
         call::read_barrier(&self.context, 0).await?;
         // Try the change on a copy of the users, as if it were the next log entry.
-        let at = At { index: self.context.handle.replica_state().borrow().applied + 1, now_ms: wall_ms() };
+        let at = At { index: self.context.handle.replica_state().borrow().applied + 1, now: wall_ms().as_log_time() };
         let mut copy = self.context.handle.users().clone();
         copy.apply(&op, at).map_err(|refusal| non_retryable(refused(&refusal)))?;
         Ok(Response::new(wire::CheckUserChangeReply {}))
@@ -171,9 +172,9 @@ fn change(request: &wire::ChangeUserRequest, reply: &mut wire::ChangeUserReply) 
         RequestedChange::Set(requested) => Change::Grant(grant(requested)?),
         RequestedChange::Disable(_) => Change::Disable,
         RequestedChange::Remove(_) => Change::Retire,
-        RequestedChange::CreateTokenMs(ms @ 1..=TOKEN_MS_MAX) => {
+        RequestedChange::CreateTokenMs(ms) if (1..=TOKEN_MS_MAX.0).contains(ms) => {
             reply.token = token::generate(&request.name);
-            let token = Token { hash: token::hash(&reply.token), expires_ms: wall_ms() + ms };
+            let token = Token { hash: token::hash(&reply.token), expires_ms: wall_ms() + Millis(*ms) };
             reply.created = Some(token_to_wire(&token));
             Change::AddToken(token)
         }
@@ -251,5 +252,5 @@ fn user_to_wire(name: &str, user: &User, grant: Option<Grant>) -> wire::User {
 }
 
 fn token_to_wire(token: &Token) -> wire::TokenInfo {
-    wire::TokenInfo { id: token.id(), expires_ms: token.expires_ms }
+    wire::TokenInfo { id: token.id(), expires_ms: token.expires_ms.0 }
 }

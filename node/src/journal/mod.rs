@@ -26,13 +26,14 @@ use raftdeck_diagnosis::Kind;
 use raftdeck_shared::wire::{
     Downtime, JournalPage, JournalRecord, JournalRequest, fault_spec::Fault, observation::What,
 };
+use raftdeck_types::{Millis, WallTime};
 use tokio::sync::watch;
 use tracing::warn;
 
 use self::{file::JournalFile, records::Records};
 
 /// The interval between statistics samples. Must divide a minute evenly.
-pub(crate) const SAMPLE_MS: u64 = 5_000;
+pub(crate) const SAMPLE_MS: Millis = Millis(5_000);
 
 const PAGE_BYTES: usize = 512 << 10;
 
@@ -42,7 +43,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(30);
 #[derive(Debug)]
 pub struct Journal {
     /// Unix time at which this process started.
-    started_ms: u64,
+    started_ms: WallTime,
     records: Mutex<Records>,
     wake_writer: SyncSender<()>,
     is_loaded: watch::Sender<bool>,
@@ -52,7 +53,7 @@ pub struct Journal {
 
 impl Journal {
     /// Opens the journal in a data directory. Existing records are loaded in the background.
-    pub(crate) fn open(directory: PathBuf, started_ms: u64) -> Arc<Journal> {
+    pub(crate) fn open(directory: PathBuf, started_ms: WallTime) -> Arc<Journal> {
         let (wake_writer, woken) = sync_channel(1);
         let journal = Arc::new(Journal {
             started_ms,
@@ -93,7 +94,7 @@ impl Journal {
         // A run counts as crashed unless its records show that it was asked to stop.
         let mut crashed = true;
         // Skip records dated in the future. They come from a wrong clock, and would outlive all the others.
-        for record in stored.filter(|record| record.at_ms <= self.started_ms) {
+        for record in stored.filter(|record| record.at_ms <= self.started_ms.0) {
             last_ms = last_ms.max(Some(record.at_ms));
             match record.observation.as_ref().and_then(|observation| observation.what.as_ref()) {
                 Some(What::NodeStarted(_)) => crashed = true,
@@ -110,16 +111,16 @@ impl Journal {
         self.records().prepend(earlier);
         if let Some(since_ms) = last_ms {
             self.last_run.get_or_init(|| (since_ms, cut_off_ms));
-            let downtime = Downtime { since_ms, until_ms: self.started_ms, crashed };
-            self.add(&JournalRecord { at_ms: self.started_ms, downtime: Some(downtime), ..Default::default() });
+            let downtime = Downtime { since_ms, until_ms: self.started_ms.0, crashed };
+            self.add(&JournalRecord { at_ms: self.started_ms.0, downtime: Some(downtime), ..Default::default() });
         }
         self.is_loaded.send_replace(true);
     }
 
     /// Returns since when a replica that has not had a leader in this run has been without one.
-    fn leaderless_since_ms(&self, group: u64) -> u64 {
+    fn leaderless_since_ms(&self, group: u64) -> WallTime {
         let Some((end_ms, cut_off_ms)) = self.last_run.get() else { return self.started_ms };
-        *cut_off_ms.get(&group).unwrap_or(end_ms).min(end_ms)
+        WallTime(*cut_off_ms.get(&group).unwrap_or(end_ms).min(end_ms))
     }
 
     /// Waits until the earlier runs' records are loaded, then returns all records except statistics samples. Never

@@ -8,6 +8,7 @@ use raftdeck_replica::{
     status::awaited_voters,
 };
 use raftdeck_shared::wire::{JournalRecord, LeaderGap, LinkState, Problem};
+use raftdeck_types::{Millis, WallTime};
 
 use crate::context::NodeContext;
 
@@ -17,9 +18,9 @@ struct Contact {
     term: Term,
     /// How often the group had been recovered.
     generation: u32,
-    at_ms: u64,
+    at_ms: WallTime,
     /// How long it had heard nothing by then.
-    silent_ms: u64,
+    silent_ms: Millis,
 }
 
 #[derive(Debug, Default)]
@@ -36,16 +37,21 @@ impl Outages {
     /// Call this after every step of the replica.
     pub(crate) fn update(&mut self, context: &NodeContext, group: GroupId, raft: &Raft) {
         let timing = &context.cluster.timing;
-        let now_ms = wall_ms();
+        let now = wall_ms();
         let generation = raft.origin().generation;
-        let last = self.contact.unwrap_or(Contact { term: raft.term(), generation, at_ms: 0, silent_ms: 0 });
+        let last = self.contact.unwrap_or(Contact {
+            term: raft.term(),
+            generation,
+            at_ms: WallTime::ZERO,
+            silent_ms: Millis::ZERO,
+        });
         let is_in_touch = raft.has_recent_contact();
         if self.gap.is_none() && (!is_in_touch || raft.term() != last.term) {
             // Even an idle replica takes a step once per election timeout.
-            let was_paused = now_ms.saturating_sub(last.at_ms) > 2 * timing.election_max_ms;
+            let was_paused = now - last.at_ms > Millis(2 * timing.election_max_ms);
             self.gap = Some(LeaderGap {
                 group: group.0,
-                since_ms: last.at_ms.saturating_sub(last.silent_ms),
+                since_ms: (last.at_ms - last.silent_ms).0,
                 term_before: last.term.0,
                 // Before any other election, a running replica notices that its leader is gone.
                 transfer: Some(raft.term() != last.term && !was_paused),
@@ -69,7 +75,7 @@ impl Outages {
         } else {
             raft.leaderless_ticks() * timing.tick_ms
         };
-        self.contact = Some(Contact { term: raft.term(), generation, at_ms: now_ms, silent_ms });
+        self.contact = Some(Contact { term: raft.term(), generation, at_ms: now, silent_ms: Millis(silent_ms) });
     }
 
     /// Ends a gap, after which the group has a leader in a new term.
@@ -82,12 +88,12 @@ impl Outages {
             gap.transfer = Some(false);
         }
         if self.contact.is_none() {
-            gap.since_ms = context.journal.leaderless_since_ms(gap.group);
+            gap.since_ms = context.journal.leaderless_since_ms(gap.group).0;
         }
-        gap.until_ms = Some(wall_ms());
+        gap.until_ms = Some(wall_ms().0);
         // A replica that missed the election only knows how long it was away itself.
         if raft.voted_for().is_some() {
-            context.journal.add(&JournalRecord { at_ms: wall_ms(), gap: Some(gap), ..JournalRecord::default() });
+            context.journal.add(&JournalRecord { at_ms: wall_ms().0, gap: Some(gap), ..JournalRecord::default() });
         }
     }
 }
@@ -105,10 +111,10 @@ pub(crate) fn record_lost_directory(context: &NodeContext, replica: &Replica, ev
     }
     for node in awaited_voters(raft).filter(|node| raft.membership().outgoing.contains(node)) {
         let problem = Kind::Resyncing.problem(node.0, "has lost its data directory");
-        let problem = Problem { since_ms: wall_ms(), ..problem };
+        let problem = Problem { since_ms: wall_ms().0, ..problem };
         // The voters learn of it within an election timeout. Records that overlap are shown as one.
         for (has_ended, after_ms) in [(false, 0), (true, context.cluster.timing.election_max_ms)] {
-            context.journal.add(&Tracker::record(problem.clone(), has_ended, problem.since_ms + after_ms));
+            context.journal.add(&Tracker::record(problem.clone(), has_ended, WallTime(problem.since_ms + after_ms)));
         }
     }
 }

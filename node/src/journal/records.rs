@@ -6,10 +6,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use prost::Message as _;
 use raftdeck_shared::wire::JournalRecord;
-
-const MINUTE_MS: u64 = 60_000;
-const HOUR_MS: u64 = 60 * MINUTE_MS;
-const DAY_MS: u64 = 24 * HOUR_MS;
+use raftdeck_types::{Millis, WallTime};
 
 /// The overhead charged per record, on top of its encoded size. It exceeds the size of a record header in the file.
 const OVERHEAD_BYTES: usize = 64;
@@ -33,11 +30,11 @@ impl Class {
         }
     }
 
-    fn retention_ms(self) -> u64 {
+    fn retention_ms(self) -> Millis {
         match self {
-            Class::Events | Class::Problems => 7 * DAY_MS,
-            Class::MinuteSamples => DAY_MS,
-            Class::OtherSamples => HOUR_MS,
+            Class::Events | Class::Problems => 7 * Millis::DAY,
+            Class::MinuteSamples => Millis::DAY,
+            Class::OtherSamples => Millis::HOUR,
         }
     }
 }
@@ -45,7 +42,7 @@ impl Class {
 #[derive(Debug)]
 struct Stored {
     position: u64,
-    at_ms: u64,
+    at_ms: WallTime,
     encoded: Bytes,
 }
 
@@ -82,12 +79,13 @@ impl Records {
         self.last += 1;
         let class = self.class_of(record);
         let ring = &mut self.rings[class as usize];
-        let stored = Stored { position: self.last, at_ms: record.at_ms, encoded: record.encode_to_vec().into() };
+        let stored =
+            Stored { position: self.last, at_ms: WallTime(record.at_ms), encoded: record.encode_to_vec().into() };
         ring.bytes += stored.bytes();
         ring.records.push_back(stored);
         // Evict the oldest records while the class exceeds its size or age limit.
         while let Some(oldest) = ring.records.front()
-            && (ring.bytes > class.bytes_max() || record.at_ms.saturating_sub(oldest.at_ms) > class.retention_ms())
+            && (ring.bytes > class.bytes_max() || WallTime(record.at_ms) - oldest.at_ms > class.retention_ms())
         {
             ring.bytes -= oldest.bytes();
             ring.records.pop_front();
@@ -95,12 +93,13 @@ impl Records {
     }
 
     fn class_of(&self, record: &JournalRecord) -> Class {
-        let last_minute = self.rings[Class::MinuteSamples as usize].records.back().map(|last| last.at_ms / MINUTE_MS);
+        let last_minute =
+            self.rings[Class::MinuteSamples as usize].records.back().map(|last| last.at_ms.0 / Millis::MINUTE.0);
         if record.problem.is_some() {
             Class::Problems
         } else if record.figures.is_none() {
             Class::Events
-        } else if last_minute == Some(record.at_ms / MINUTE_MS) {
+        } else if last_minute == Some(record.at_ms / Millis::MINUTE.0) {
             Class::OtherSamples
         } else {
             Class::MinuteSamples

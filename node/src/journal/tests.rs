@@ -2,7 +2,7 @@ use std::{fs, process::Command};
 
 use raftdeck_shared::wire::{Figures, GroupFigures, Observation, QueueFigures};
 use raftdeck_test_support::wait::{TIMEOUT, block_for, wanted};
-use raftdeck_types::limits::NAME_BYTES_MAX;
+use raftdeck_types::{WallTime, limits::NAME_BYTES_MAX};
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
 use super::*;
@@ -14,13 +14,13 @@ fn event(at_ms: u64) -> JournalRecord {
 #[test]
 fn a_restart_keeps_the_records_and_adds_the_downtime() {
     let directory = tempfile::tempdir().unwrap();
-    let journal = Journal::open(directory.path().into(), 1);
+    let journal = Journal::open(directory.path().into(), WallTime(1));
     journal.add(&event(20));
     block_for("the write", TIMEOUT, || {
         wanted(file::decode(&fs::read(directory.path().join(file::NAME))?).count(), |count| *count == 1)
     });
     drop(journal);
-    let journal = Journal::open(directory.path().into(), 90);
+    let journal = Journal::open(directory.path().into(), WallTime(90));
     let records = block_for("the load", TIMEOUT, || wanted(journal.page(0, "").records, |all| all.len() == 2));
     assert_eq!(records[0], event(20));
     assert_eq!(records[1].downtime, Some(Downtime { crashed: true, since_ms: 20, until_ms: 90 }));
@@ -32,7 +32,7 @@ fn a_file_that_hangs_or_fails_holds_up_neither_writers_nor_readers() {
     // Opening a FIFO that has no writer blocks forever, which simulates a hung disk.
     assert!(Command::new("mkfifo").arg(directory.path().join(file::NAME)).status().unwrap().success());
     for directory in [directory.path().into(), directory.path().join("missing")] {
-        let journal = Journal::open(directory, 1);
+        let journal = Journal::open(directory, WallTime(1));
         (1..=100).for_each(|at_ms| journal.add(&event(at_ms)));
         assert_eq!(journal.page(0, "").records, Vec::from_iter((1..=100).map(event)));
     }
@@ -78,7 +78,7 @@ fn a_day_of_large_samples_survives_a_flood_of_events_within_the_bound() {
         Figures { groups: vec![GroupFigures { queues: vec![queue; 20], ..Default::default() }], ..Default::default() };
     let mut sample = JournalRecord { figures: Some(figures), ..Default::default() };
     let mut records = Records::default();
-    for at_ms in (0..=2 * DAY_MS).step_by(SAMPLE_MS as usize) {
+    for at_ms in (0..=2 * DAY_MS).step_by(SAMPLE_MS.0 as usize) {
         sample.at_ms = at_ms;
         records.add(&sample);
         records.add(&event(at_ms));

@@ -8,6 +8,7 @@ use raftdeck_placement::{Epoch, Op, Report, Survey, Timeouts};
 use raftdeck_raft::{GroupId, NodeId};
 use raftdeck_replica::first_table;
 use raftdeck_shared::{task, wire::GroupStatus};
+use raftdeck_types::Millis;
 use tokio::time::{Instant, sleep};
 use tracing::info;
 
@@ -34,9 +35,13 @@ async fn lead(context: &GroupContext) {
     // The last survey that required no action. Planning is expensive, so we skip it while the survey is unchanged.
     let mut settled = None;
     loop {
-        let dead_after_ms = u64::from(context.effective_file().groups.replace_after_s) * 1000;
-        let timeouts = Timeouts { tick_ms: timing.tick_ms, silent_after_ms: 2 * timing.election_max_ms, dead_after_ms };
-        let led_ms = u64::try_from(leading_since.elapsed().as_millis()).unwrap_or(u64::MAX);
+        let dead_after_ms = u64::from(context.effective_file().groups.replace_after_s) * Millis::SECOND;
+        let timeouts = Timeouts {
+            tick_ms: Millis(timing.tick_ms),
+            silent_after_ms: Millis(2 * timing.election_max_ms),
+            dead_after_ms,
+        };
+        let led_ms = Millis::from(leading_since.elapsed());
         let cluster = Arc::clone(&context.cluster);
         // If there is no placement table yet, the query returns the operation that creates it instead of a survey.
         let query = context.handle.query(move |replica, _| {

@@ -23,7 +23,7 @@ use raftdeck_replica::{
     },
 };
 use raftdeck_state_machine::LogFormat;
-use raftdeck_types::duration::millis;
+use raftdeck_types::{Millis, Uptime, duration::millis};
 use tokio::{
     sync::watch,
     task::{spawn_blocking, yield_now},
@@ -49,7 +49,7 @@ const BATCH_MAX: usize = 512;
 const STATE_WRITE_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// How often to check the placement table, if there are several groups.
-const PLACEMENT_INTERVAL_MS: u64 = 100;
+const PLACEMENT_INTERVAL_MS: Millis = Millis(100);
 
 #[derive(Debug)]
 pub struct Driver {
@@ -67,7 +67,7 @@ pub struct Driver {
     log_task: FuturesUnordered<RunningTask>,
     other_tasks: FuturesUnordered<RunningTask>,
     started_at: Instant,
-    placement_checked_ms: u64,
+    placement_checked_ms: Uptime,
 }
 
 impl Driver {
@@ -97,7 +97,7 @@ impl Driver {
             log_task: FuturesUnordered::new(),
             other_tasks: FuturesUnordered::new(),
             started_at: cluster_time::now(),
-            placement_checked_ms: 0,
+            placement_checked_ms: Uptime::ZERO,
         }
     }
 
@@ -123,10 +123,10 @@ impl Driver {
                 _ = &mut stopped => break,
                 // An injected pause must take effect immediately, not after the next event.
                 Ok(()) = fault_changes.changed() => continue,
-                Some(done) = self.log_task.next() => self.scheduler.finished(self.now_ms(), done?),
+                Some(done) = self.log_task.next() => self.scheduler.finished(self.now(), done?),
                 Some(done) = self.other_tasks.next() => {
                     may_take_requests = !matches!(done, Ok(Done::State(_)));
-                    self.scheduler.finished(self.now_ms(), done?);
+                    self.scheduler.finished(self.now(), done?);
                 }
                 () = ticks.wait(sleep_ticks) => {}
                 Some(message) = self.inbox.peers.recv() => self.handle_peer_event(message),
@@ -152,8 +152,8 @@ impl Driver {
         timeout(STATE_WRITE_TIMEOUT, self.other_tasks.try_for_each(|_| ready(Ok(())))).await.unwrap_or(Ok(()))
     }
 
-    fn now_ms(&self) -> u64 {
-        millis(cluster_time::now() - self.started_at)
+    fn now(&self) -> Uptime {
+        Uptime(millis(cluster_time::now() - self.started_at))
     }
 
     /// Waits while an injected fault pauses the replica. Requests are queued, but queries are still served.
@@ -258,10 +258,10 @@ impl Driver {
     /// Runs the scheduler once and acts on its output: starts disk tasks, sends messages, and answers callers.
     fn run_scheduler(&mut self) {
         self.sync_config();
-        let now_ms = self.now_ms();
+        let now = self.now();
         let callers = &mut self.callers;
         let Output { tasks, send, responses, events, is_renewed, garbage, diverged: _ } =
-            self.scheduler.run(now_ms, |ticket| {
+            self.scheduler.run(now, |ticket| {
                 let is_gone = callers.get(&ticket).is_none_or(Waiter::is_gone);
                 if is_gone {
                     callers.remove(&ticket);
@@ -294,11 +294,11 @@ impl Driver {
     /// Passes the placement table and the other groups' memory use to the scheduler, if there are several groups.
     fn sync_placement(&mut self) {
         if self.setup.context.cluster.groups.count == 1
-            || self.now_ms() < self.placement_checked_ms + PLACEMENT_INTERVAL_MS
+            || self.now() < self.placement_checked_ms + PLACEMENT_INTERVAL_MS
         {
             return;
         }
-        self.placement_checked_ms = self.now_ms();
+        self.placement_checked_ms = self.now();
         let Setup { memory_by_group, context, .. } = &*self.setup;
         let NodeContext { table, bootstrap_state, .. } = &**context;
         memory_by_group.set(self.disk.group, self.scheduler.replica().memory_use().bytes);

@@ -3,7 +3,7 @@
 use std::{
     ops::RangeInclusive,
     sync::{Arc, Mutex},
-    time::{Duration, Instant},
+    time::Instant,
 };
 
 use raftdeck_platform::{faults::Faults, telemetry::latency::Latencies};
@@ -97,7 +97,7 @@ impl LogWriter {
                 () = self.watermark_written.notified() => false,
             };
             if !is_last {
-                sleep(Duration::from_millis(MARK_SYNCED_AFTER_MS)).await;
+                sleep(MARK_SYNCED_AFTER_MS.into()).await;
             }
             let watermark = Arc::clone(&self.watermark);
             task::spawn_blocking(move || watermark.sync()).await.expect("a sync of the mark does not panic")?;
@@ -187,6 +187,8 @@ mod tests {
     use raftdeck_replica::storage::{Directory, Identity, open_groups};
     use raftdeck_shared::cluster::ClusterFile;
     use raftdeck_test_support::wait::{wait_for, wanted};
+
+    use std::time::Duration;
 
     use super::*;
 

@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 use futures_util::future::join_all;
 use raftdeck_platform::clock::wall_ms;
 use raftdeck_raft::NodeId;
+use raftdeck_types::WallTime;
 use tokio::time::sleep;
 use tracing::warn;
 
@@ -23,10 +24,14 @@ pub(crate) async fn follow(context: Arc<NodeContext>) {
         peers.retain(|peer| *peer != context.node);
         let statuses = join_all(peers.into_iter().map(|peer| context.status_of(peer))).await;
         // Ignore times in the future. A fast clock could otherwise hide that backups have stopped.
-        let newest =
-            statuses.iter().flatten().map(|status| status.last_backup_ms).filter(|at_ms| *at_ms <= wall_ms()).max();
+        let newest = statuses
+            .iter()
+            .flatten()
+            .map(|status| WallTime(status.last_backup_ms))
+            .filter(|at_ms| *at_ms <= wall_ms())
+            .max();
         if let Some(at_ms) = newest
-            && at_ms > context.last_backup.at_ms().unwrap_or(0)
+            && at_ms > context.last_backup.at_ms().unwrap_or(WallTime::ZERO)
             && let Err(error) = context.last_backup.record(at_ms).await
         {
             warn!("cannot store the time of the last backup: {error}");

@@ -6,6 +6,7 @@ use raftdeck_jobs::JobState;
 use raftdeck_platform::clock::wall_ms;
 use raftdeck_replica::{group::Replica, status::BusiestQueues};
 use raftdeck_shared::wire::{Figures, GroupFigures, JournalRecord, QueueFigures};
+use raftdeck_types::WallTime;
 use tokio::time::sleep;
 
 use crate::{context::GroupContext, handle::RequestError, journal::SAMPLE_MS};
@@ -18,11 +19,11 @@ pub(crate) async fn run(groups: Vec<Arc<GroupContext>>) -> Result<(), RequestErr
     let node = &groups[0];
     loop {
         // Align samples to the wall clock, so that a reader can add up samples from different nodes.
-        let now_ms = wall_ms();
-        let at_ms = (now_ms + 1).next_multiple_of(SAMPLE_MS);
-        sleep(Duration::from_millis(at_ms - now_ms)).await;
+        let now = wall_ms();
+        let at_ms = WallTime((now.0 + 1).next_multiple_of(SAMPLE_MS.0));
+        sleep(Duration::from(at_ms - now)).await;
         let figures = sample(&groups).await?;
-        node.journal.add(&JournalRecord { at_ms, figures: Some(figures), ..JournalRecord::default() });
+        node.journal.add(&JournalRecord { at_ms: at_ms.0, figures: Some(figures), ..JournalRecord::default() });
     }
 }
 

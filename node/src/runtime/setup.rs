@@ -11,7 +11,7 @@ use raftdeck_replica::{
     scheduler::{Pacing, RollbackAlarm, Settings, SnapshotGate},
 };
 use raftdeck_shared::cluster::ClusterFile;
-use raftdeck_types::duration::millis;
+use raftdeck_types::Millis;
 use tokio::sync::watch;
 
 use crate::context::NodeContext;
@@ -46,7 +46,7 @@ impl Setup {
         let ClusterFile { timing, log, nodes, .. } = &*self.context.cluster;
         let budget = &self.context.budget;
         // The seed must differ between replicas and between restarts, or elections could tie forever.
-        let seed = wall_ms() ^ (group.0 << 56) ^ (self.context.node.0 << 48) ^ (u64::from(std::process::id()) << 32);
+        let seed = wall_ms().0 ^ (group.0 << 56) ^ (self.context.node.0 << 48) ^ (u64::from(std::process::id()) << 32);
         let mut config = Config {
             heartbeat_ticks: self.ticks(timing.heartbeat_ms),
             election_ticks_min: self.ticks(timing.election_min_ms),
@@ -62,7 +62,7 @@ impl Setup {
         };
         config.uncommitted_bytes_max = config.uncommitted_bytes_max.min(budget.uncommitted_bytes());
         let pacing = Pacing {
-            leader_wait_ms: millis(timing.stretch(Duration::from_millis(Pacing::DEFAULT.leader_wait_ms))),
+            leader_wait_ms: Millis::from(timing.stretch(Duration::from(Pacing::DEFAULT.leader_wait_ms))),
             scrub_bytes_per_s: self.context.cluster.disk.scrub_bytes_per_s() / budget.replicas,
             // Disable batching in slow motion, so that each job gets its own entry even while the clock is paused.
             batches: !timing.is_slow_motion(),
@@ -72,7 +72,7 @@ impl Setup {
             group,
             has_other_groups: self.context.cluster.groups.count > 1,
             raft: config,
-            tick_ms: timing.tick_ms,
+            tick_ms: Millis(timing.tick_ms),
             compaction: LogCompaction::new(log.keep_entries, budget.log_bytes()),
             guard: self.context.config.borrow().guard(),
             config: Some(self.context.config.borrow().clone()),

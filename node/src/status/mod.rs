@@ -16,7 +16,7 @@ use raftdeck_replica::{
     status::{add_statistics, add_table, group_status, replica_status},
 };
 use raftdeck_shared::{system, wire};
-use raftdeck_types::duration::millis;
+use raftdeck_types::{Millis, WallTime, duration::millis};
 
 use crate::{context::GroupContext, handle::RequestError};
 
@@ -33,7 +33,7 @@ impl GroupContext {
         // Read the observation sequence number inside the query, so that clients know which observations are included.
         let query = move |replica: &Replica, persisted| {
             let mut status =
-                replica_status(replica, persisted, tick_ms, &mut busiest.lock().expect("no holder panics"));
+                replica_status(replica, persisted, Millis(tick_ms), &mut busiest.lock().expect("no holder panics"));
             add_statistics(&mut status.queues, replica, cluster_time::unix_ms());
             let MemoryUse { bytes: used_bytes, limit: limit_bytes, .. } = replica.memory_use();
             let memory = Some(wire::Memory { budget_bytes, used_bytes, limit_bytes });
@@ -49,9 +49,9 @@ impl GroupContext {
         status.pid = std::process::id();
         status.version = env!("CARGO_PKG_VERSION").to_owned();
         status.unoptimized = cfg!(debug_assertions);
-        status.at_ms = wall_ms();
+        status.at_ms = wall_ms().0;
         status.uptime_ms = millis(self.started.elapsed());
-        status.last_backup_ms = self.last_backup.at_ms().unwrap_or(0);
+        status.last_backup_ms = self.last_backup.at_ms().unwrap_or(WallTime::ZERO).0;
         status.disk_space = Some(self.free_space.last_measurement());
         status.commit_latency =
             if status.role() == wire::Role::Leader { self.latencies.commit.statistics() } else { None };
@@ -65,7 +65,7 @@ impl GroupContext {
         status.ended_faults = self.faults.ended();
         status.executing = self.executing.load(Ordering::Relaxed);
         status.finishing_jobs = self.is_draining_jobs.load(Ordering::Relaxed);
-        status.certificate_expires_ms = self.reloader.certificate_expires_ms();
+        status.certificate_expires_ms = self.reloader.certificate_expires_ms().0;
         status.needs_restart = self.reloader.needs_restart();
         status.known = self.book.known();
         // With several groups, add a summary of each group's replica, and the placement table.

@@ -32,7 +32,7 @@ use raftdeck_shared::{
     cluster::{Address, BUILT_IN_HANDLERS},
     wire::{Downtime, Latency, LinkState, Problem, ProblemCause, QueueStatus},
 };
-use raftdeck_types::duration::millis;
+use raftdeck_types::{LogTime, Millis, Uptime, WallTime, duration::millis};
 use raftdeck_users::Users;
 use tokio::{
     net::lookup_host,
@@ -82,7 +82,7 @@ pub(crate) async fn watch(source: Source, data: PathBuf) {
     loop {
         let files = directory.sizes().await;
         let Some(sample) = node_sample(&source, files.set_aside_bytes, &crashes).await else { return };
-        let is_expired = sample.certificate_left_ms == Some(0);
+        let is_expired = sample.certificate_left_ms == Some(Millis::ZERO);
         if std::mem::replace(&mut was_expired, is_expired) || is_expired {
             join_all(context.handles.iter().map(|handle| handle.set_certificate_expired(is_expired))).await;
         }
@@ -114,7 +114,7 @@ pub(crate) async fn watch(source: Source, data: PathBuf) {
             cluster_time::sleep(SAMPLE_INTERVAL).await;
             continue;
         }
-        found.extend(forecast.problems(&table, millis(context.started.elapsed())));
+        found.extend(forecast.problems(&table, Uptime(millis(context.started.elapsed()))));
         *context.problems.capacities() = table;
         found.extend(context.book.members().iter().filter_map(|member| context.links.problem(NodeId(member.node))));
         found.retain(|problem| !is_expected(context, problem));
@@ -173,7 +173,7 @@ pub(crate) fn executors(context: &NodeContext) -> Executors {
     let timeouts_ms = file
         .handlers
         .iter()
-        .filter_map(|(name, handler)| Some((name.clone(), handler.timeout_ms?)))
+        .filter_map(|(name, handler)| Some((name.clone(), Millis(handler.timeout_ms?))))
         .collect::<BTreeMap<_, _>>();
     if context.cluster.executor.concurrency == 0 {
         return Executors { timeouts_ms, ..Executors::default() };
@@ -191,26 +191,26 @@ pub(crate) fn executors(context: &NodeContext) -> Executors {
 async fn node_sample(source: &Source, set_aside_bytes: u64, crashes: &[Downtime]) -> Option<NodeSample> {
     let context = &source.groups[0];
     let clock_ahead_ms = context.handle.query(|replica, _| replica.clock_off_by_ms()).await.ok()?;
-    let median_ms = |latency: Option<Latency>| latency.map_or(0, |latency| latency.p50_us / 1000);
+    let median_ms = |latency: Option<Latency>| Millis(latency.map_or(0, |latency| latency.p50_us / 1000));
     // Do not count the deliberate delay of slow motion. A commit may wait for one round trip and then take another.
-    let intended_ms = 4 * context.cluster.timing.message_delay_ms;
-    let unintended_ms = |latency| median_ms(latency).saturating_sub(intended_ms);
+    let intended_ms = Millis(4 * context.cluster.timing.message_delay_ms);
+    let unintended_ms = |latency| median_ms(latency) - intended_ms;
     let round_trip = |peer: u64| Some((peer, unintended_ms(Some(context.links.recent_round_trips(NodeId(peer))?))));
     let validity = source.tls.as_ref().map(|tls| tls.expires().duration_since(SystemTime::now()).unwrap_or_default());
     Some(NodeSample {
         node: context.node.0,
-        now_ms: cluster_time::unix_ms(),
+        now: wall_ms(),
         crashes: crashes.to_vec(),
         disk_space: context.free_space.last_measurement(),
         median_fsync_ms: median_ms(context.latencies.fsync.statistics()),
-        pending_fsync_ms: context.latencies.fsync.in_flight().map_or(0, millis),
+        pending_fsync_ms: context.latencies.fsync.in_flight().map_or(Millis::ZERO, Millis::from),
         median_commit_ms: unintended_ms(context.latencies.commit.statistics()),
         median_round_trips_ms: context.book.known().iter().filter_map(|peer| round_trip(peer.node)).collect(),
-        election_timeout_ms: context.cluster.timing.election_min_ms,
+        election_timeout_ms: Millis(context.cluster.timing.election_min_ms),
         clock_ahead_ms,
-        backup_age_ms: context.last_backup.at_ms().map(|at_ms| wall_ms().saturating_sub(at_ms)),
-        monitored_ms: context.problems.first_scrape.get().map_or(0, |first| millis(first.elapsed())),
-        certificate_left_ms: validity.map(millis),
+        backup_age_ms: context.last_backup.at_ms().map(|at_ms| wall_ms() - at_ms),
+        monitored_ms: context.problems.first_scrape.get().map_or(Millis::ZERO, |first| Millis::from(first.elapsed())),
+        certificate_left_ms: validity.map(Millis::from),
         set_aside_bytes,
         reload_error: context.reloader.error(),
         unavailable_handlers: context.unavailable_handlers.borrow().clone(),
@@ -247,7 +247,7 @@ impl GroupMonitor {
             // Skip the scan while the cluster is on hold, since jobs are supposed to wait then.
             if !replica.machine().service().placement.is_held() {
                 problems.extend(self.scan.step(
-                    Inspection { jobs, executors: &executors(context), elsewhere, now_ms: cluster_time::unix_ms() },
+                    Inspection { jobs, executors: &executors(context), elsewhere, now: cluster_time::unix_ms() },
                     &known,
                 ));
             }
@@ -263,7 +263,8 @@ impl GroupMonitor {
         if cluster_time::is_controlled() {
             // The rules use cluster time, but a problem's start time is reported in wall-clock time.
             for problem in problems.iter_mut().filter(|problem| problem.since_ms > 0) {
-                problem.since_ms = wall_ms().saturating_sub(cluster_time::unix_ms().saturating_sub(problem.since_ms));
+                let age_ms = cluster_time::unix_ms() - LogTime(problem.since_ms);
+                problem.since_ms = (wall_ms() - age_ms).0;
             }
         }
         if has_groups {
@@ -290,13 +291,14 @@ fn add_access_problems(context: &GroupContext, found: &mut Vec<Problem>) {
 
 /// Returns the names whose certificates have all expired and that have no valid token either.
 fn locked_out(users: &Users) -> BTreeSet<String> {
-    let now_ms = wall_ms();
-    let expired = users.certificates().unexpired(0).filter(|(_, certificate)| certificate.expires_ms <= now_ms);
+    let now = wall_ms();
+    let expired =
+        users.certificates().unexpired(WallTime::ZERO).filter(|(_, certificate)| certificate.expires_ms <= now);
     let mut names = expired.map(|(name, _)| name.to_string()).collect::<BTreeSet<_>>();
-    for (name, _) in users.certificates().unexpired(now_ms) {
+    for (name, _) in users.certificates().unexpired(now) {
         names.remove(name.as_str());
     }
-    names.retain(|name| users.get(name).is_none_or(|user| user.tokens.iter().all(|token| token.expires_ms <= now_ms)));
+    names.retain(|name| users.get(name).is_none_or(|user| user.tokens.iter().all(|token| token.expires_ms <= now)));
     names
 }
 
@@ -315,7 +317,7 @@ fn replica_sample(context: &GroupContext, replica: &Replica, woke_at: Option<Ins
         raft.membership().members().into_iter().filter(|peer| context.links.state(*peer) != LinkState::Down);
     let mut sample = ReplicaSample {
         node: context.node.0,
-        now_ms: cluster_time::unix_ms(),
+        now: cluster_time::unix_ms(),
         term: raft.term().0,
         is_transferred: transferred_term == raft.term().0,
         commit: raft.commit().0,
@@ -342,7 +344,7 @@ fn replica_sample(context: &GroupContext, replica: &Replica, woke_at: Option<Ins
         sample.followers.push(FollowerSample {
             node: node.0,
             matched: view.matched.0,
-            silent_ms: millis(silence),
+            silent_ms: Millis::from(silence),
             is_loading_snapshot: view.snapshot_offset.is_some() && health.stuck_follower != Some(node),
             needs_snapshot: view.needs_snapshot,
             differs_at: replica.differing().get(&node).map(|index| index.0),

@@ -6,7 +6,10 @@
 
 use std::time::Duration;
 
-use raftdeck_types::limits::{ERROR_BYTES_MAX, RETRY_MS_MAX};
+use raftdeck_types::{
+    Millis,
+    limits::{ERROR_BYTES_MAX, RETRY_MS_MAX},
+};
 use tokio::time::Instant;
 use tonic::Code;
 use tracing::{debug, info, warn};
@@ -39,7 +42,7 @@ pub(super) async fn settle(client: &Client, job: &wire::ClaimedJob, outcome: Out
         retry_after_ms: None,
         non_retryable: false,
     };
-    let ms = |delay: Duration| delay.as_millis().min(RETRY_MS_MAX.into()) as u64;
+    let ms = |delay: Duration| Millis::from(delay).min(RETRY_MS_MAX).0;
     let mut report = match outcome {
         Ok(result) => Report::Ack(wire::Ack::of(Some(lease), result)),
         Err(JobError::NoResult(why)) => Report::Ack(wire::Ack::without_result(Some(lease), &why)),

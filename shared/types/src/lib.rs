@@ -1,4 +1,4 @@
-//! Types shared by Raftdeck's clients and nodes: ids, job states, roles and request limits.
+//! Types shared by Raftdeck's clients and nodes: ids, job states, roles, scales of time and request limits.
 //!
 //! This crate uses no clock, I/O or source of randomness, so the state machines can use all of it.
 
@@ -18,6 +18,7 @@ mod role;
 pub mod round_trip;
 pub mod size;
 mod subject;
+mod time;
 pub mod validation;
 
 pub use self::{
@@ -28,4 +29,5 @@ pub use self::{
     raft_ids::{GroupId, Index, NodeId, Term},
     role::Role,
     subject::Subject,
+    time::{ForwardTime, LogTime, Millis, ReplicaTime, Stamp, SteadyTime, Uptime, WallTime},
 };

@@ -1,5 +1,7 @@
 //! Limits on requests. A node checks them before proposing an operation, and not again when applying it.
 
+use crate::{LogTime, Millis};
+
 /// Largest payload of a job.
 pub const PAYLOAD_BYTES_MAX: usize = 1 << 20;
 /// Largest result of a job.
@@ -11,7 +13,7 @@ pub const NAMES_MAX: usize = 256;
 /// Longest idempotency key.
 pub const KEY_BYTES_MAX: usize = 256;
 /// How long an idempotency key is kept, and the longest period of a unique key. Changing it requires a new log format.
-pub const KEY_TTL_MS: u64 = DAY_MS;
+pub const KEY_TTL_MS: Millis = Millis::DAY;
 /// Longest error a worker may report.
 pub const ERROR_BYTES_MAX: usize = 4096;
 /// Maximum number of jobs in one bulk submit.
@@ -23,21 +25,21 @@ pub const CLAIM_JOBS_MAX: u32 = 1000;
 /// Maximum number of leases in one heartbeat, and of acks or failures in one batch.
 pub const LEASES_MAX: usize = 1000;
 /// Shortest lease.
-pub const LEASE_MS_MIN: u64 = 1_000;
+pub const LEASE_MS_MIN: Millis = Millis(1_000);
 /// Longest lease.
-pub const LEASE_MS_MAX: u64 = DAY_MS;
+pub const LEASE_MS_MAX: Millis = Millis::DAY;
 /// Longest execution timeout.
-pub const TIMEOUT_MS_MAX: u64 = DAY_MS;
+pub const TIMEOUT_MS_MAX: Millis = Millis::DAY;
 /// Maximum number of attempts of a job.
 pub const ATTEMPTS_MAX: u32 = 1000;
 /// The least urgent priority. 0 is the most urgent.
 pub const PRIORITY_MAX: u8 = 9;
 /// Longest delay of a job.
-pub const DELAY_MS_MAX: u64 = 3650 * DAY_MS;
+pub const DELAY_MS_MAX: Millis = Millis::DAY.times(3650);
 /// Latest run-at time, in Unix milliseconds: the end of 9999, the last four-digit year.
-pub const RUN_AT_MS_MAX: u64 = 253_402_300_799_999;
+pub const RUN_AT_MS_MAX: LogTime = LogTime(253_402_300_799_999);
 /// Longest wait before a retry.
-pub const RETRY_MS_MAX: u64 = 30 * DAY_MS;
+pub const RETRY_MS_MAX: Millis = Millis::DAY.times(30);
 /// Maximum number of jobs and events that one job may wait for.
 pub const OPTIONS_MAX: usize = 100;
 /// Maximum number of labels that a job may require, or a worker may have.
@@ -55,16 +57,14 @@ pub const LOG_LINE_BYTES_MAX: usize = 256;
 /// Maximum number of jobs per period of a rate limit.
 pub const RATE_JOBS_MAX: u32 = 1_000_000;
 /// Shortest period of a rate limit.
-pub const RATE_MS_MIN: u64 = 1000;
+pub const RATE_MS_MIN: Millis = Millis(1000);
 /// Longest period of a rate limit.
-pub const RATE_MS_MAX: u64 = DAY_MS;
+pub const RATE_MS_MAX: Millis = Millis::DAY;
 /// How far back a schedule may catch up on missed runs.
-pub const CATCH_UP_MS_MAX: u64 = 30 * DAY_MS;
+pub const CATCH_UP_MS_MAX: Millis = Millis::DAY.times(30);
 /// Longest jitter of a schedule.
-pub const JITTER_MS_MAX: u64 = DAY_MS;
+pub const JITTER_MS_MAX: Millis = Millis::DAY;
 /// Largest payload of a schedule's jobs.
 pub const SCHEDULE_PAYLOAD_BYTES_MAX: usize = 64 << 10;
 /// Maximum size of a time zone's rules.
 pub const ZONE_BYTES_MAX: usize = 16 << 10;
-
-pub const DAY_MS: u64 = 24 * 60 * 60 * 1000;

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use crate::{
-    Subject,
+    Millis, Subject,
     limits::{LEASE_MS_MAX, LEASE_MS_MIN, NAME_BYTES_MAX},
 };
 
@@ -17,7 +17,7 @@ pub struct Invalid {
     pub limit: String,
 }
 
-pub fn lease(lease_ms: u64) -> Result<(), Invalid> {
+pub fn lease(lease_ms: Millis) -> Result<(), Invalid> {
     between(Subject::Lease, lease_ms, LEASE_MS_MIN, LEASE_MS_MAX, " ms")
 }
 

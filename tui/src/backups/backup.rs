@@ -47,6 +47,7 @@ use raftdeck_shared::{
     wire::{BackupHeader, BackupRequest, BackupSource, Member, MembersReply, backup_part::Part},
 };
 use raftdeck_text::{ms, now_ms};
+use raftdeck_types::WallTime;
 use serde::Serialize;
 use tempfile::NamedTempFile;
 use tonic::{Code, Status};
@@ -512,7 +513,7 @@ fn append_empty_group(target: &Target, snapshot: &Snapshot, group: GroupId, file
     let directory = tempfile::tempdir()?;
     let files = Directory::open(directory.path())?;
     let at_ms = snapshot.statuses().map(|status| status.at_ms).fold(now_ms(), u64::max);
-    backup::make_empty(&files, group, at_ms, groups.iter().map(|group| group.commit).max().unwrap_or(0))?;
+    backup::make_empty(&files, group, WallTime(at_ms), groups.iter().map(|group| group.commit).max().unwrap_or(0))?;
     let (sealed, header) = backup::seal(&files)?;
     let header = BackupHeader {
         cluster_id: snapshot.cluster_id().unwrap_or_default(),

@@ -41,6 +41,7 @@ use raftdeck_shared::{
     wire::{BackupHeader, BackupSource},
 };
 use raftdeck_text::{count, ms, now_ms, shell_path};
+use raftdeck_types::LogTime;
 use serde::Serialize;
 use tempfile::NamedTempFile;
 
@@ -406,7 +407,8 @@ impl Plan {
         for (index, (node, data)) in self.nodes.iter().enumerate() {
             let identity = Identity { cluster_id: self.file.cluster_id.clone(), node: node.id };
             let finished_bytes_max = settings::finished_bytes_max(&self.file, node, data);
-            let start = restore::Start { is_held, keep: self.file.jobs.clone(), now_ms: now_ms(), finished_bytes_max };
+            let start =
+                restore::Start { is_held, keep: self.file.jobs.clone(), now: LogTime(now_ms()), finished_bytes_max };
             let restored = File::open(backup)
                 .map_err(Into::into)
                 .and_then(|file| restore::restore(&directories[index], &identity, &founders[index], file, &start));

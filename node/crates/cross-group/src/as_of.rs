@@ -8,6 +8,7 @@ use std::{collections::BTreeMap, fmt};
 
 use raftdeck_raft::GroupId;
 use raftdeck_shared::plain::shown;
+use raftdeck_types::LogTime;
 
 use crate::PeerError;
 
@@ -15,7 +16,7 @@ use crate::PeerError;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AsOf {
     /// The reference time for job ages. The first leader we ask sets it, since other nodes' clocks may be wrong.
-    pub now_ms: Option<u64>,
+    pub now: Option<LogTime>,
     /// The applied index of each counted group when its count began.
     pub applied: BTreeMap<GroupId, u64>,
 }
@@ -24,16 +25,16 @@ impl AsOf {
     /// Parses the string form. An empty string means that the count has not started.
     pub fn parse(text: &str) -> Result<AsOf, PeerError> {
         if text.is_empty() {
-            return Ok(AsOf { now_ms: None, applied: BTreeMap::new() });
+            return Ok(AsOf { now: None, applied: BTreeMap::new() });
         }
         let group_and_index = |part: &str| {
             let (group, index) = part.split_once('-')?;
             Some((GroupId(group.parse().ok()?), index.parse().ok()?))
         };
         let mut parts = text.split('.');
-        let now_ms = parts.next().and_then(|part| part.parse().ok());
-        match (now_ms, parts.map(group_and_index).collect()) {
-            (Some(now_ms), Some(applied)) => Ok(AsOf { now_ms: (now_ms > 0).then_some(now_ms), applied }),
+        let now = parts.next().and_then(|part| part.parse().ok()).map(LogTime);
+        match (now, parts.map(group_and_index).collect()) {
+            (Some(now), Some(applied)) => Ok(AsOf { now: (now > LogTime::ZERO).then_some(now), applied }),
             _ => Err(invalid(text)),
         }
     }
@@ -54,7 +55,7 @@ fn invalid(text: &str) -> PeerError {
 
 impl fmt::Display for AsOf {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.now_ms.unwrap_or(0))?;
+        write!(f, "{}", self.now.unwrap_or(LogTime::ZERO))?;
         self.applied.iter().try_for_each(|(group, index)| write!(f, ".{}-{index}", group.0))
     }
 }

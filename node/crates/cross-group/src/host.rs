@@ -7,6 +7,7 @@ use raftdeck_jobs::Name;
 use raftdeck_raft::GroupId;
 use raftdeck_replica::group::Prediction;
 use raftdeck_shared::{query::Query, wire};
+use raftdeck_types::LogTime;
 use raftdeck_users::audit::Outcome;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
@@ -37,7 +38,7 @@ pub trait Host: Clone + Send + Sync + 'static {
     /// Returns the monotonic time since the node started.
     fn now(&self) -> Duration;
 
-    fn unix_ms(&self) -> u64;
+    fn unix_ms(&self) -> LogTime;
 
     /// Scales a timeout to the cluster's timing settings. `default` is the timeout under the default timing.
     fn scaled(&self, default: Duration) -> Duration;

@@ -10,6 +10,7 @@ use raftdeck_shared::{
     cluster::{JobSettings, RetentionScope},
     groups::GroupSet,
 };
+use raftdeck_types::LogTime;
 use serde::{Deserialize, Serialize};
 
 use crate::{Host, Kind, LocalGroup, OTHER_GROUP_TIMEOUT, PeerError, PeerRequest, call_leader};
@@ -51,8 +52,8 @@ impl PeerRequest for TrimOldest {
         let TrimOldest { through_seq } = self;
         let Some(rules) = cluster_retention(group) else { return Ok(()) };
         let queues = general_queues(&rules).without_failed();
-        let expiry = Expiry { queues, through_seq, before_ms: 0 };
-        let trim = Trim { before_ms: 0, expiries: vec![expiry] };
+        let expiry = Expiry { queues, through_seq, before_ms: LogTime::ZERO };
+        let trim = Trim { before_ms: LogTime::ZERO, expiries: vec![expiry] };
         group.propose_own(Op::Trim(trim)).await.map(drop)
     }
 }

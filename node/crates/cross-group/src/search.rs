@@ -9,6 +9,8 @@ use std::{ops::ControlFlow, sync::Arc, time::Duration};
 use raftdeck_jobs::{Job, JobId, ReadAt};
 use raftdeck_replica::storage::jobs::search::{self, Searched};
 use raftdeck_shared::query::{Query, QueryError};
+use raftdeck_state_machine::Skipped;
+use raftdeck_types::LogTime;
 
 use crate::{LocalGroup, PeerError};
 
@@ -17,8 +19,8 @@ pub const SLICE: Duration = Duration::from_millis(300);
 
 /// Collects the jobs found in one step.
 pub trait Collector: Clone + Send + 'static {
-    /// Adds a job. Returns `Break` if no more jobs are wanted.
-    fn add(&mut self, job: &Job) -> ControlFlow<()>;
+    /// Adds a job. `skipped` converts the times of its lease. Returns `Break` if no more jobs are wanted.
+    fn add(&mut self, job: &Job, skipped: Skipped) -> ControlFlow<()>;
 
     /// Whether the jobs must have their payloads, which may have to be read from disk.
     fn needs_payloads(&self) -> bool {
@@ -41,7 +43,7 @@ pub struct Search<'a, G> {
     pub group: &'a G,
     pub query: Arc<Query>,
     /// The reference time for job ages.
-    pub now_ms: u64,
+    pub now: LogTime,
 }
 
 impl<G: LocalGroup> Search<'_, G> {
@@ -53,16 +55,16 @@ impl<G: LocalGroup> Search<'_, G> {
             self.group.read_jobs(move |jobs, applied| (jobs.excerpt(before, &states), jobs.read_at(applied)));
         let (excerpt, read) = in_memory.await?;
         let query = Arc::clone(&self.query);
-        let now_ms = self.now_ms;
+        let now = self.now;
         let step = self.group.read_state_db(move |conn, _| {
             let mut found = empty.clone();
             let mut failure = None;
             let mut add = |job: &Job| {
                 if !found.needs_payloads() {
-                    return found.add(job);
+                    return found.add(job, excerpt.skipped);
                 }
                 match search::with_payload(conn, job) {
-                    Ok(Some(job)) => found.add(&job),
+                    Ok(Some(job)) => found.add(&job, excerpt.skipped),
                     Ok(None) => ControlFlow::Continue(()),
                     Err(error) => {
                         failure = Some(error);
@@ -70,7 +72,7 @@ impl<G: LocalGroup> Search<'_, G> {
                     }
                 }
             };
-            let searched = search::step(conn, &excerpt, &query, now_ms, &mut add)?;
+            let searched = search::step(conn, &excerpt, &query, now, &mut add)?;
             failure.map_or(Ok(Step { found, searched, read }), Err)
         });
         step.await

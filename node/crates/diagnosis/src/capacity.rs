@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use raftdeck_jobs::{Jobs, ResourceKind};
 use raftdeck_shared::wire::{Problem, ProblemCause, problem::Fix};
-use raftdeck_types::size;
+use raftdeck_types::{Millis, Uptime, size};
 
 use crate::Kind;
 
@@ -12,14 +12,13 @@ use crate::Kind;
 const WARNS_FROM_PERCENT: u64 = 80;
 const WARNS_UNTIL_PERCENT: u64 = 78;
 
-const MINUTE_MS: u64 = 60_000;
 /// The minimum time between two stored samples.
-const SAMPLE_MS: u64 = 30_000;
+const SAMPLE_MS: Millis = Millis(30_000);
 
 /// Usage counts as growing steadily if it grew in this many consecutive intervals. We extrapolate from the slowest
 /// interval, so that one large file does not look like a trend.
 const INTERVALS: u64 = 3;
-const INTERVAL_MS: u64 = 10 * MINUTE_MS;
+const INTERVAL_MS: Millis = Millis::MINUTE.times(10);
 /// We warn if steady growth would exhaust the resource within this time.
 const HORIZON_MINUTES: u64 = 240;
 
@@ -174,7 +173,7 @@ fn fullest(mut rows: Vec<Capacity>) -> Vec<Capacity> {
 /// How much of a resource was free at one time.
 #[derive(Clone, Copy, Debug)]
 struct Sample {
-    at_ms: u64,
+    at_ms: Uptime,
     free: u64,
 }
 
@@ -196,12 +195,12 @@ impl History {
     }
 
     /// Returns the newest sample that is at least `ms` older than `now`.
-    fn sample_before(&self, now: Sample, ms: u64) -> Option<Sample> {
-        self.samples.iter().rfind(|sample| now.at_ms.saturating_sub(sample.at_ms) >= ms).copied()
+    fn sample_before(&self, now: Sample, ms: Millis) -> Option<Sample> {
+        self.samples.iter().rfind(|sample| now.at_ms - sample.at_ms >= ms).copied()
     }
 
     /// Estimates the minutes until the resource is exhausted, if the free amount has been shrinking steadily.
-    fn steady_minutes_left(&self, now: Sample, interval_ms: u64) -> Option<u64> {
+    fn steady_minutes_left(&self, now: Sample, interval_ms: Millis) -> Option<u64> {
         let mut slowest = 0;
         let mut to = now;
         for _ in 0..INTERVALS {
@@ -216,15 +215,15 @@ impl History {
     fn minutes_left(&self, now: Sample) -> Option<u64> {
         let at_rate_over =
             |ms| minutes_left(now.free, self.sample_before(now, ms).or(self.samples.front().copied())?, now);
-        at_rate_over(MINUTE_MS).or_else(|| at_rate_over(INTERVAL_MS))
+        at_rate_over(Millis::MINUTE).or_else(|| at_rate_over(INTERVAL_MS))
     }
 }
 
 /// Returns how many minutes `free` would last at the rate of use between two samples. `None` if usage did not grow.
 fn minutes_left(free: u64, from: Sample, to: Sample) -> Option<u64> {
     let consumed = from.free.saturating_sub(to.free);
-    let ms = (u128::from(free) * u128::from(to.at_ms - from.at_ms)).checked_div(consumed.into())?;
-    u64::try_from(ms / u128::from(MINUTE_MS)).ok()
+    let ms = (u128::from(free) * u128::from((to.at_ms - from.at_ms).0)).checked_div(consumed.into())?;
+    u64::try_from(ms / u128::from(Millis::MINUTE.0)).ok()
 }
 
 #[derive(Debug, Default)]
@@ -232,7 +231,7 @@ pub struct Forecast(BTreeMap<(Resource, Scope), History>);
 
 impl Forecast {
     /// Samples the complete table of capacities, and returns the warnings. `uptime_ms` must never decrease.
-    pub fn problems(&mut self, table: &[Capacity], uptime_ms: u64) -> Vec<Problem> {
+    pub fn problems(&mut self, table: &[Capacity], uptime_ms: Uptime) -> Vec<Problem> {
         let mut before = std::mem::take(&mut self.0);
         let mut problems = Vec::new();
         for row in table {

@@ -4,24 +4,22 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use raftdeck_jobs::user_of_worker;
 use raftdeck_shared::wire::{Problem, ProblemChange};
+use raftdeck_types::{Millis, WallTime};
 
 use crate::Kind;
 
-const MINUTE_MS: u64 = 60_000;
-const HOUR_MS: u64 = 60 * MINUTE_MS;
-const WARNS_BEFORE_MS: u64 = 7 * 24 * HOUR_MS;
+const WARNS_BEFORE_MS: Millis = Millis::HOUR.times(7 * 24);
 
 /// A token that lasts a day or less, such as a guest's, is meant to expire.
-const DAY_MS: u64 = 24 * HOUR_MS;
 
 /// A client counts as active after this many calls, each at least `CALL_GAP_MS_MIN` after the previous one.
 const CALLS_MIN: u32 = 3;
-const CALL_GAP_MS_MIN: u64 = 5_000;
+const CALL_GAP_MS_MIN: Millis = Millis(5_000);
 
 /// How long we remember a credential's last use. This is long enough for a program that runs daily.
-const USE_RETENTION_MS: u64 = 26 * HOUR_MS;
+const USE_RETENTION_MS: Millis = Millis::HOUR.times(26);
 /// How long we remember a refusal. Refusals are critical problems, so they expire sooner.
-const REFUSAL_RETENTION_MS: u64 = 15 * MINUTE_MS;
+const REFUSAL_RETENTION_MS: Millis = Millis::MINUTE.times(15);
 
 const USERS_MAX: usize = 2_000;
 const CREDENTIALS_PER_USER_MAX: usize = 8;
@@ -42,7 +40,7 @@ pub fn explain_missing_workers(problems: &mut [Problem], lost_access: impl Fn(&s
 /// Identifies one of a user's credentials by its expiry time and token hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Credential {
-    pub expires_ms: u64,
+    pub expires_ms: WallTime,
     /// The hash of a token, or `None` for a certificate.
     pub token: Option<[u8; 32]>,
 }
@@ -56,34 +54,34 @@ impl Credential {
 /// Tracks a series of calls and their typical spacing.
 #[derive(Clone, Copy, Debug)]
 struct CallPattern {
-    first_ms: u64,
-    last_ms: u64,
+    first_ms: WallTime,
+    last_ms: WallTime,
     count: u32,
     /// The time of the last call that was included in `count`.
-    counted_ms: u64,
+    counted_ms: WallTime,
     /// The typical pause between calls. A longer pause replaces it at once, while a shorter pause at most halves it.
-    pause_ms: u64,
+    pause_ms: Millis,
 }
 
 impl CallPattern {
-    fn new(now_ms: u64) -> CallPattern {
-        CallPattern { first_ms: now_ms, last_ms: now_ms, count: 1, counted_ms: now_ms, pause_ms: 0 }
+    fn new(now: WallTime) -> CallPattern {
+        CallPattern { first_ms: now, last_ms: now, count: 1, counted_ms: now, pause_ms: Millis::ZERO }
     }
 
-    fn add(&mut self, now_ms: u64) {
-        self.last_ms = now_ms;
-        let pause_ms = now_ms.saturating_sub(self.counted_ms);
+    fn add(&mut self, now: WallTime) {
+        self.last_ms = now;
+        let pause_ms = now - self.counted_ms;
         if pause_ms >= CALL_GAP_MS_MIN {
             self.count = self.count.saturating_add(1);
-            self.counted_ms = now_ms;
+            self.counted_ms = now;
             self.pause_ms = pause_ms.max(self.pause_ms / 2);
         }
     }
 
     /// Returns whether the client is still active at `at_ms`: it has made enough calls, and the last was less than
     /// three typical pauses ago.
-    fn is_active_at(&self, at_ms: u64) -> bool {
-        self.count >= CALLS_MIN && at_ms.saturating_sub(self.last_ms) < self.pause_ms.saturating_mul(3)
+    fn is_active_at(&self, at_ms: WallTime) -> bool {
+        self.count >= CALLS_MIN && at_ms - self.last_ms < 3 * self.pause_ms
     }
 }
 
@@ -91,7 +89,7 @@ impl CallPattern {
 struct Usage {
     calls: CallPattern,
     /// When we first refused the credential, unless we have accepted it since.
-    refused_ms: Option<u64>,
+    refused_ms: Option<WallTime>,
 }
 
 #[derive(Debug, Default)]
@@ -111,10 +109,10 @@ pub struct Credentials(BTreeMap<String, User>);
 
 impl Credentials {
     /// Records a successful call. If the user has too many credentials, evicts the least recently used.
-    pub fn accepted(&mut self, user: &str, credential: Credential, now_ms: u64) {
+    pub fn accepted(&mut self, user: &str, credential: Credential, now: WallTime) {
         let Some(user) = self.user(user) else { return };
-        let usage = user.uses.entry(credential).or_insert(Usage { calls: CallPattern::new(now_ms), refused_ms: None });
-        usage.calls.add(now_ms);
+        let usage = user.uses.entry(credential).or_insert(Usage { calls: CallPattern::new(now), refused_ms: None });
+        usage.calls.add(now);
         usage.refused_ms = None;
         user.inherited = None;
         if user.uses.len() > CREDENTIALS_PER_USER_MAX
@@ -125,17 +123,17 @@ impl Credentials {
     }
 
     /// Records a refusal. Only call this for users that the cluster knows, because the client is not authenticated.
-    pub fn refused(&mut self, user: &str, token: Option<[u8; 32]>, why: &'static str, now_ms: u64) {
+    pub fn refused(&mut self, user: &str, token: Option<[u8; 32]>, why: &'static str, now: WallTime) {
         let Some(user) = self.user(user) else { return };
         for (_, usage) in user.uses.iter_mut().filter(|(credential, _)| token.is_some() && credential.token == token) {
-            usage.refused_ms.get_or_insert(now_ms);
+            usage.refused_ms.get_or_insert(now);
         }
         // Someone has revoked the token on purpose. If that holds up work, the queue has a problem.
         if user.revoked().any(|credential| credential.token == token) {
             return;
         }
-        let mut calls = user.refusals.map_or(CallPattern::new(now_ms), |(calls, _)| calls);
-        calls.add(now_ms);
+        let mut calls = user.refusals.map_or(CallPattern::new(now), |(calls, _)| calls);
+        calls.add(now);
         user.refusals = Some((calls, why));
     }
 
@@ -162,16 +160,16 @@ impl Credentials {
 
     /// Forgets old uses and refusals, and returns at most one problem per user. `locked_out` lists the users whose last
     /// certificate has expired.
-    pub fn problems(&mut self, locked_out: &BTreeSet<String>, now_ms: u64) -> Vec<Problem> {
+    pub fn problems(&mut self, locked_out: &BTreeSet<String>, now: WallTime) -> Vec<Problem> {
         self.0.retain(|_, user| {
-            user.inherited.take_if(|problem| now_ms.abs_diff(problem.since_ms) >= USE_RETENTION_MS);
+            user.inherited.take_if(|problem| now.abs_diff(WallTime(problem.since_ms)) >= USE_RETENTION_MS);
             user.uses.retain(|credential, usage| {
-                let is_revoked = usage.refused_ms.is_some() && now_ms < credential.expires_ms;
-                is_revoked || now_ms.abs_diff(usage.calls.last_ms) < USE_RETENTION_MS
+                let is_revoked = usage.refused_ms.is_some() && now < credential.expires_ms;
+                is_revoked || now.abs_diff(usage.calls.last_ms) < USE_RETENTION_MS
             });
             user.refusals.take_if(|(calls, _)| {
-                now_ms.abs_diff(calls.last_ms) >= REFUSAL_RETENTION_MS
-                    || (calls.count >= CALLS_MIN && !calls.is_active_at(now_ms))
+                now.abs_diff(calls.last_ms) >= REFUSAL_RETENTION_MS
+                    || (calls.count >= CALLS_MIN && !calls.is_active_at(now))
             });
             !user.uses.is_empty() || user.refusals.is_some() || user.inherited.is_some() || user.was_warned
         });
@@ -179,9 +177,9 @@ impl Credentials {
         let mut expiring = Vec::new();
         for (name, user) in &self.0 {
             let with_user = |problem| Problem { user: name.clone(), ..problem };
-            match user.refused(now_ms).or_else(|| user.ended_while_in_use(locked_out.contains(name), now_ms)) {
+            match user.refused(now).or_else(|| user.ended_while_in_use(locked_out.contains(name), now)) {
                 Some(problem) => refused.push(with_user(problem)),
-                None => expiring.extend(user.expiring(now_ms).map(with_user)),
+                None => expiring.extend(user.expiring(now).map(with_user)),
             }
         }
         refused.into_iter().chain(expiring).take(REPORTED_MAX).collect()
@@ -204,15 +202,15 @@ impl User {
     }
 
     /// Reports a client that keeps calling and being refused.
-    fn refused(&self, now_ms: u64) -> Option<Problem> {
-        let (calls, why) = self.refusals.filter(|(calls, _)| calls.is_active_at(now_ms))?;
+    fn refused(&self, now: WallTime) -> Option<Problem> {
+        let (calls, why) = self.refusals.filter(|(calls, _)| calls.is_active_at(now))?;
         let problem = Kind::CredentialRefused.problem(0, format!("requests are refused: {why}"));
-        Some(Problem { since_ms: calls.first_ms, last_ms: calls.last_ms, ..problem })
+        Some(Problem { since_ms: calls.first_ms.0, last_ms: calls.last_ms.0, ..problem })
     }
 
     /// Reports a credential that expired while in use. We cannot rely on repeated refusals here: a
     /// program may exit at the first one, and a library does not even present an expired certificate.
-    fn ended_while_in_use(&self, is_locked_out: bool, now_ms: u64) -> Option<Problem> {
+    fn ended_while_in_use(&self, is_locked_out: bool, now: WallTime) -> Option<Problem> {
         if is_locked_out && self.inherited.is_some() {
             return self.inherited.clone();
         }
@@ -222,15 +220,15 @@ impl User {
             if credential.token.is_some() && usage.refused_ms? < end_ms {
                 return None;
             }
-            let is_recent = now_ms.saturating_sub(end_ms.max(usage.calls.last_ms)) < REFUSAL_RETENTION_MS;
-            let ended_in_use = end_ms <= now_ms && usage.calls.is_active_at(end_ms);
+            let is_recent = now - end_ms.max(usage.calls.last_ms) < REFUSAL_RETENTION_MS;
+            let ended_in_use = end_ms <= now && usage.calls.is_active_at(end_ms);
             let still_matters = is_recent || is_locked_out;
             if !ended_in_use || !still_matters || self.is_replaced(usage) {
                 return None;
             }
             let problem =
                 Kind::CredentialRefused.problem(0, format!("its {} has expired while in use", credential.name()));
-            Some(Problem { since_ms: end_ms, critical: Some(is_locked_out), ..problem })
+            Some(Problem { since_ms: end_ms.0, critical: Some(is_locked_out), ..problem })
         })
     }
 
@@ -240,32 +238,32 @@ impl User {
     }
 
     /// Reports a credential that is in use and expires soon.
-    fn expiring(&self, now_ms: u64) -> Option<Problem> {
+    fn expiring(&self, now: WallTime) -> Option<Problem> {
         // Allow a grace period, so that the warning does not flap for a program that calls in bursts.
         let is_in_use = |usage: &Usage| {
-            usage.calls.is_active_at(now_ms)
-                || (!self.is_replaced(usage) && usage.calls.is_active_at(now_ms.saturating_sub(2 * MINUTE_MS)))
+            usage.calls.is_active_at(now)
+                || (!self.is_replaced(usage) && usage.calls.is_active_at(now - 2 * Millis::MINUTE))
         };
         let mut valid =
-            self.uses.iter().filter(|(credential, usage)| credential.expires_ms > now_ms && usage.refused_ms.is_none());
+            self.uses.iter().filter(|(credential, usage)| credential.expires_ms > now && usage.refused_ms.is_none());
         let (credential, usage) = valid.find(|(_, usage)| is_in_use(usage))?;
         // If a short-lived credential replaced an earlier one in time, assume that it is renewed automatically.
-        let lifetime_ms = credential.expires_ms.saturating_sub(usage.calls.first_ms);
+        let lifetime_ms = credential.expires_ms - usage.calls.first_ms;
         let is_short_lived = lifetime_ms < WARNS_BEFORE_MS;
         let was_renewed_in_time = self.uses.range(..credential).any(|(earlier, before)| {
             before.calls.first_ms < usage.calls.first_ms
                 && before.calls.is_active_at(usage.calls.first_ms)
                 && usage.calls.first_ms <= earlier.expires_ms
         });
-        let left_ms = credential.expires_ms - now_ms;
-        let is_day_token = credential.token.is_some() && lifetime_ms <= DAY_MS && !self.was_warned;
+        let left_ms = credential.expires_ms - now;
+        let is_day_token = credential.token.is_some() && lifetime_ms <= Millis::DAY && !self.was_warned;
         if left_ms > WARNS_BEFORE_MS || is_day_token || (is_short_lived && was_renewed_in_time) {
             return None;
         }
         let kind = if credential.token.is_some() { Kind::TokenExpires } else { Kind::CertificateExpires };
         Some(kind.problem(
             0,
-            format!("its {} expires within {} h, and is in use", credential.name(), left_ms.div_ceil(HOUR_MS)),
+            format!("its {} expires within {} h, and is in use", credential.name(), left_ms.div_ceil(Millis::HOUR)),
         ))
     }
 }

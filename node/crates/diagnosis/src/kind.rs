@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 
 use raftdeck_shared::wire::{Problem, ProblemCause};
+use raftdeck_types::Millis;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
@@ -603,22 +604,22 @@ impl Kind {
     }
 
     /// Returns how long the condition must persist before we report it.
-    pub(crate) fn delay_ms(self) -> u64 {
+    pub(crate) fn delay_ms(self) -> Millis {
         match self {
             // A single slow operation stays in the latency statistics for up to ten seconds.
-            Kind::SlowDisk | Kind::SlowLink | Kind::SlowCommits => 12_000,
+            Kind::SlowDisk | Kind::SlowLink | Kind::SlowCommits => Millis(12_000),
             // The nodes do not all reload their files at the same moment.
-            Kind::SettingsDiffer | Kind::HandlersDiffer | Kind::AddressesDiffer => 5_000,
-            Kind::FollowerBehind => 5_000,
+            Kind::SettingsDiffer | Kind::HandlersDiffer | Kind::AddressesDiffer => Millis(5_000),
+            Kind::FollowerBehind => Millis(5_000),
             // A node that has just started needs time to ask its peers about a more recent backup.
-            Kind::BackupOverdue => 3_000,
+            Kind::BackupOverdue => Millis(3_000),
             // A new member with little to copy has its vote by then.
-            Kind::Resyncing => 3_000,
+            Kind::Resyncing => Millis(3_000),
             // Long enough for an election, and for the workers to find the new leader.
-            Kind::CutOff | Kind::NoWorker | Kind::Throttled => 3_000,
+            Kind::CutOff | Kind::NoWorker | Kind::Throttled => Millis(3_000),
             // Long enough for a restart or a burst to pass.
-            Kind::QuorumAtRisk | Kind::NearLimit => 10_000,
-            _ => 0,
+            Kind::QuorumAtRisk | Kind::NearLimit => Millis(10_000),
+            _ => Millis::ZERO,
         }
     }
 

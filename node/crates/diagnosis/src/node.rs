@@ -3,21 +3,19 @@
 use std::collections::BTreeMap;
 
 use raftdeck_shared::wire::{DiskSpace, Downtime, MB, NodeStatus, Problem, ProblemCause};
-use raftdeck_types::round_trip;
+use raftdeck_types::{Millis, WallTime, round_trip};
 
 use crate::Kind;
 
-const SLOW_FSYNC_MS: u64 = 200;
-const HUNG_FSYNC_MS: u64 = 2_000;
-const SLOW_COMMIT_MS: u64 = 1_000;
-const SLOW_ROUND_TRIP_MS: u64 = 100;
+const SLOW_FSYNC_MS: Millis = Millis(200);
+const HUNG_FSYNC_MS: Millis = Millis(2_000);
+const SLOW_COMMIT_MS: Millis = Millis(1_000);
+const SLOW_ROUND_TRIP_MS: Millis = Millis(100);
 const CERTIFICATE_DAYS_MIN: u64 = 14;
-const HOUR_MS: u64 = 3_600_000;
-const DAY_MS: u64 = 24 * HOUR_MS;
 
 /// A node counts as crashing after this many crashes within an hour, until it has run for `STABLE_MS`.
 const CRASHES_MIN: usize = 3;
-const STABLE_MS: u64 = 600_000;
+const STABLE_MS: Millis = Millis(600_000);
 
 /// Allows a daily backup to be two hours late.
 const BACKUP_HOURS_MAX: u64 = 26;
@@ -26,24 +24,24 @@ const BACKUP_HOURS_MAX: u64 = 26;
 #[derive(Clone, Debug, Default)]
 pub struct NodeSample {
     pub node: u64,
-    pub now_ms: u64,
+    pub now: WallTime,
     /// The downtimes after the node's crashes, oldest first.
     pub crashes: Vec<Downtime>,
     pub disk_space: DiskSpace,
-    pub median_fsync_ms: u64,
+    pub median_fsync_ms: Millis,
     /// How long the write that is in flight has taken so far.
-    pub pending_fsync_ms: u64,
-    pub median_commit_ms: u64,
+    pub pending_fsync_ms: Millis,
+    pub median_commit_ms: Millis,
     /// The median round-trip time to each peer.
-    pub median_round_trips_ms: BTreeMap<u64, u64>,
-    pub election_timeout_ms: u64,
+    pub median_round_trips_ms: BTreeMap<u64, Millis>,
+    pub election_timeout_ms: Millis,
     pub clock_ahead_ms: i64,
     /// `None` if the cluster was never backed up.
-    pub backup_age_ms: Option<u64>,
+    pub backup_age_ms: Option<Millis>,
     /// How long the node's metrics have been scraped. A cluster that is monitored should also have backups.
-    pub monitored_ms: u64,
+    pub monitored_ms: Millis,
     /// Zero once the certificate has expired, and `None` without TLS.
-    pub certificate_left_ms: Option<u64>,
+    pub certificate_left_ms: Option<Millis>,
     /// The size of the `*.damaged` files in the data directory.
     pub set_aside_bytes: u64,
     /// Why the last configuration reload failed.
@@ -94,8 +92,10 @@ impl NodeSample {
 
 fn crashing(sample: &NodeSample) -> Option<Problem> {
     let last_ms = sample.crashes.last()?.until_ms;
-    let recent = Vec::from_iter(sample.crashes.iter().filter(|crash| last_ms.saturating_sub(crash.since_ms) < HOUR_MS));
-    if recent.len() < CRASHES_MIN || sample.now_ms.saturating_sub(last_ms) >= STABLE_MS {
+    let recent = Vec::from_iter(
+        sample.crashes.iter().filter(|crash| WallTime(last_ms) - WallTime(crash.since_ms) < Millis::HOUR),
+    );
+    if recent.len() < CRASHES_MIN || sample.now - WallTime(last_ms) >= STABLE_MS {
         return None;
     }
     let problem = Kind::Crashing.problem(sample.node, format!("has crashed {} times within an hour", recent.len()));
@@ -109,9 +109,9 @@ fn low_disk(sample: &NodeSample) -> Option<Problem> {
 
 fn slow_disk(sample: &NodeSample) -> Option<Problem> {
     if sample.pending_fsync_ms >= HUNG_FSYNC_MS {
-        let since_ms = sample.now_ms.saturating_sub(sample.pending_fsync_ms);
+        let since_ms = sample.now - sample.pending_fsync_ms;
         return Some(Problem {
-            since_ms,
+            since_ms: since_ms.0,
             ..Kind::SlowDisk.problem(sample.node, "disk hangs: an fsync does not return")
         });
     }
@@ -150,10 +150,10 @@ fn clock_skew(sample: &NodeSample) -> Option<Problem> {
 
 fn certificate_expires(sample: &NodeSample) -> Option<Problem> {
     let left_ms = sample.certificate_left_ms?;
-    if left_ms == 0 {
+    if left_ms == Millis::ZERO {
         return Some(expired_certificate(sample.node));
     }
-    let detail = match left_ms / DAY_MS {
+    let detail = match left_ms / Millis::DAY {
         CERTIFICATE_DAYS_MIN.. => return None,
         0 => "certificate has less than a day left".to_owned(),
         days => format!("certificate expires within {} days", days + 1),
@@ -187,7 +187,7 @@ fn unavailable_handlers(sample: &NodeSample) -> impl Iterator<Item = Problem> {
 }
 
 fn backup_overdue(sample: &NodeSample) -> Option<Problem> {
-    let hours = sample.backup_age_ms.unwrap_or(sample.monitored_ms) / HOUR_MS;
+    let hours = sample.backup_age_ms.unwrap_or(sample.monitored_ms) / Millis::HOUR;
     let detail = match sample.backup_age_ms {
         Some(_) => format!("the last complete backup is {hours} hours old"),
         None => "there is no complete backup".to_owned(),

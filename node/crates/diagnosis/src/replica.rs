@@ -4,21 +4,22 @@ use std::collections::VecDeque;
 
 use raftdeck_raft::{Condition, Wait};
 use raftdeck_shared::wire::{MB, Problem, problem::Fix};
+use raftdeck_types::{LogTime, Millis};
 
 use crate::{Kind, capacity::Resource};
 
 /// A follower counts as silent if it has not answered for this long.
-const SILENT_MS: u64 = 3_000;
+const SILENT_MS: Millis = Millis(3_000);
 
 /// A follower is behind if it lacks entries committed this long ago. A limit in entries would depend on the load.
-const LAG_MS: u64 = 10_000;
+const LAG_MS: Millis = Millis(10_000);
 
 /// We report frequent elections if there are more than this many within `ELECTIONS_WINDOW_MS`.
 const ELECTIONS_MAX: usize = 4;
-const ELECTIONS_WINDOW_MS: u64 = 15 * 60_000;
+const ELECTIONS_WINDOW_MS: Millis = Millis(15 * 60_000);
 
 /// A group counts as stable again once its leader has lasted this long.
-const STABLE_MS: u64 = 120_000;
+const STABLE_MS: Millis = Millis(120_000);
 
 /// The problem text for a group that is *held* (does no work) after a restore. It is also shown as the reason why each
 /// of the group's jobs waits.
@@ -30,7 +31,7 @@ pub(crate) const FINISHED_BYTES: &str = "finished_bytes";
 #[derive(Clone, Debug, Default)]
 pub struct ReplicaSample {
     pub node: u64,
-    pub now_ms: u64,
+    pub now: LogTime,
     pub term: u64,
     /// Whether the term began with a transfer of leadership.
     pub is_transferred: bool,
@@ -47,7 +48,7 @@ pub struct ReplicaSample {
     pub connection_failures: u64,
     /// This and the following fields are only set on the leader.
     pub followers: Vec<FollowerSample>,
-    pub commit_stalled_ms: Option<u64>,
+    pub commit_stalled_ms: Option<Millis>,
     pub voters: Vec<u64>,
     /// The members that should vote, but are being resynced or do not store any entries.
     pub missing_voters: Vec<u64>,
@@ -64,7 +65,7 @@ pub struct ReplicaSample {
 pub struct FollowerSample {
     pub node: u64,
     pub matched: u64,
-    pub silent_ms: u64,
+    pub silent_ms: Millis,
     /// Whether the follower is receiving a snapshot and making progress.
     pub is_loading_snapshot: bool,
     pub needs_snapshot: bool,
@@ -74,7 +75,7 @@ pub struct FollowerSample {
 
 #[derive(Debug)]
 struct Commit {
-    at_ms: u64,
+    at_ms: LogTime,
     index: u64,
 }
 
@@ -85,7 +86,7 @@ pub struct ReplicaHistory {
     commits: VecDeque<Commit>,
     /// The commit index as of `LAG_MS` ago.
     old_commit: u64,
-    elections_ms: VecDeque<u64>,
+    elections_ms: VecDeque<LogTime>,
     term: u64,
     connection_failures: u64,
 }
@@ -116,15 +117,15 @@ impl ReplicaHistory {
     }
 
     fn add(&mut self, sample: &ReplicaSample) {
-        let now_ms = sample.now_ms;
-        self.commits.push_back(Commit { at_ms: now_ms, index: sample.commit });
-        while let Some(old) = self.commits.pop_front_if(|commit| now_ms.abs_diff(commit.at_ms) >= LAG_MS) {
+        let now = sample.now;
+        self.commits.push_back(Commit { at_ms: now, index: sample.commit });
+        while let Some(old) = self.commits.pop_front_if(|commit| now.abs_diff(commit.at_ms) >= LAG_MS) {
             self.old_commit = old.index;
         }
         // Count a new term as an election once we are in contact with its leader. The first term we see does not count.
         if !sample.is_out_of_touch && sample.term != self.term {
             if self.term > 0 && !sample.is_transferred {
-                self.elections_ms.push_back(now_ms);
+                self.elections_ms.push_back(now);
             }
             self.term = sample.term;
         }
@@ -133,7 +134,7 @@ impl ReplicaHistory {
             self.connection_failures = sample.connection_failures;
             self.elections_ms.clear();
         }
-        self.elections_ms.retain(|at_ms| now_ms.abs_diff(*at_ms) < ELECTIONS_WINDOW_MS);
+        self.elections_ms.retain(|at_ms| now.abs_diff(*at_ms) < ELECTIONS_WINDOW_MS);
     }
 
     /// Reports a replica that has no contact with a leader. That is normal before the first election, and for a new
@@ -146,11 +147,11 @@ impl ReplicaHistory {
 
     fn frequent_elections(&self, sample: &ReplicaSample) -> Option<Problem> {
         let count = self.elections_ms.len();
-        if count <= ELECTIONS_MAX || sample.now_ms.abs_diff(*self.elections_ms.back()?) >= STABLE_MS {
+        if count <= ELECTIONS_MAX || sample.now.abs_diff(*self.elections_ms.back()?) >= STABLE_MS {
             return None;
         }
         let problem = Kind::FrequentElections.problem(sample.node, format!("the leader has changed {count} times"));
-        Some(Problem { since_ms: *self.elections_ms.front()?, ..problem })
+        Some(Problem { since_ms: (*self.elections_ms.front()?).0, ..problem })
     }
 
     fn behind(&self, sample: &ReplicaSample, follower: &FollowerSample) -> Option<Problem> {
@@ -160,14 +161,14 @@ impl ReplicaHistory {
         let lag = sample.commit.saturating_sub(follower.matched);
         let problem = Kind::FollowerBehind.problem(follower.node, format!("does not catch up: {lag} entries behind"));
         let fix = if follower.needs_snapshot { Fix::SpeedUpSnapshot } else { Fix::Unspecified };
-        Some(Problem { since_ms: sample.now_ms.saturating_sub(LAG_MS), fix: fix.into(), ..problem })
+        Some(Problem { since_ms: (sample.now - LAG_MS).0, fix: fix.into(), ..problem })
     }
 }
 
 fn commits_stalled(sample: &ReplicaSample) -> Option<Problem> {
-    let since_ms = sample.now_ms.saturating_sub(sample.commit_stalled_ms?);
+    let since_ms = sample.now - sample.commit_stalled_ms?;
     let problem = Kind::CommitsStalled.problem(sample.node, "nothing commits, although entries are pending");
-    (!sample.is_out_of_touch).then_some(Problem { since_ms, ..problem })
+    (!sample.is_out_of_touch).then_some(Problem { since_ms: since_ms.0, ..problem })
 }
 
 fn held(sample: &ReplicaSample) -> Option<Problem> {
@@ -235,9 +236,9 @@ pub fn out_of_memory(node: u64) -> Problem {
 }
 
 fn silent(sample: &ReplicaSample, follower: &FollowerSample) -> Option<Problem> {
-    let since_ms = sample.now_ms.saturating_sub(follower.silent_ms);
+    let since_ms = sample.now - follower.silent_ms;
     let problem = Kind::Silent.problem(follower.node, "does not answer the leader");
-    (follower.silent_ms >= SILENT_MS).then_some(Problem { since_ms, ..problem })
+    (follower.silent_ms >= SILENT_MS).then_some(Problem { since_ms: since_ms.0, ..problem })
 }
 
 fn diverged(follower: &FollowerSample) -> Option<Problem> {

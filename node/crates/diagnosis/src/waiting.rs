@@ -6,15 +6,16 @@ use std::{
 };
 
 use raftdeck_jobs::{Backlog, HistoryKind, Job, JobId, JobState, Jobs, Name, Presence, Rate};
+use raftdeck_types::{LogTime, Millis};
 use serde::{Deserialize, Serialize};
 
 /// A worker counts as busy for this long after it starts a job, even if it has no job at the moment.
-pub(crate) const IDLE_MS: u64 = 15_000;
+pub(crate) const IDLE_MS: Millis = Millis(15_000);
 
 /// Maximum number of running and retryable jobs to scan when looking for one that belongs to a backlog.
 const RUNS_SEARCHED_MAX: usize = 200;
 
-const DEFAULT_MAX_WAIT_MS: u64 = 300_000;
+const DEFAULT_MAX_WAIT_MS: Millis = Millis(300_000);
 
 /// Maximum number of busy workers that a group reports to other groups.
 const BUSY_WORKERS_MAX: usize = 2_000;
@@ -22,14 +23,14 @@ const BUSY_WORKERS_MAX: usize = 2_000;
 /// The last job that a busy worker started in a group. The default value means that it started before a restart.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Work {
-    pub started_ms: u64,
+    pub started_ms: LogTime,
     pub queue: Name,
 }
 
 pub type BusyWorkers = BTreeMap<Name, Work>;
 
-pub fn busy_workers(jobs: &Jobs, now_ms: u64) -> BusyWorkers {
-    let names = jobs.workers_at_work(now_ms.saturating_sub(IDLE_MS)).take(BUSY_WORKERS_MAX);
+pub fn busy_workers(jobs: &Jobs, now: LogTime) -> BusyWorkers {
+    let names = jobs.workers_at_work(now - IDLE_MS).take(BUSY_WORKERS_MAX);
     names.map(|name| (name.clone(), last_work(jobs, name))).collect()
 }
 
@@ -62,7 +63,7 @@ pub struct Executors {
     /// The handlers that this node cannot run, each with the reason.
     pub unavailable: BTreeMap<String, String>,
     /// The timeout of each handler that has one.
-    pub timeouts_ms: BTreeMap<String, u64>,
+    pub timeouts_ms: BTreeMap<String, Millis>,
 }
 
 /// What prevents a flow's available jobs from starting.
@@ -99,7 +100,7 @@ impl fmt::Display for Obstacle {
             Obstacle::Paused => write!(f, "the queue is paused"),
             Obstacle::RunningLimit(limit) => write!(f, "throttled by the limit of {limit} running"),
             Obstacle::RateLimit(rate) => {
-                write!(f, "throttled by the rate limit of {} in {} s", rate.jobs, rate.period_ms as f64 / 1000.0)
+                write!(f, "throttled by the rate limit of {} in {} s", rate.jobs, rate.period_ms.0 as f64 / 1000.0)
             }
             Obstacle::NoWorker { wanted, absent: None } => write!(f, "no worker for {wanted}"),
             Obstacle::Unavailable(why) => write!(f, "its handler cannot run: {why}"),
@@ -124,7 +125,7 @@ pub struct Inspection<'a> {
     pub executors: &'a Executors,
     /// The workers that are busy in other groups.
     pub elsewhere: &'a BusyWorkers,
-    pub now_ms: u64,
+    pub now: LogTime,
 }
 
 impl Inspection<'_> {
@@ -172,7 +173,7 @@ impl Inspection<'_> {
     }
 
     /// Returns what prevents these jobs from starting. `waits_since_ms` is when they became available.
-    pub(crate) fn obstacle(&self, requirements: Requirements<'_>, waits_since_ms: u64) -> Obstacle {
+    pub(crate) fn obstacle(&self, requirements: Requirements<'_>, waits_since_ms: LogTime) -> Obstacle {
         let Requirements { queue, handler, .. } = requirements;
         if self.jobs.is_paused(queue) {
             return Obstacle::Paused;
@@ -182,7 +183,7 @@ impl Inspection<'_> {
         }
         let last_start = self.jobs.activity(queue, handler).and_then(|activity| activity.last_start.as_ref());
         let started_recently = last_start.is_some_and(|start| self.age_ms(start.at_ms) < IDLE_MS);
-        let is_stalled = !started_recently && self.now_ms.saturating_sub(waits_since_ms) >= IDLE_MS;
+        let is_stalled = !started_recently && self.now - waits_since_ms >= IDLE_MS;
         // Be slow to blame missing workers. We only say that a worker serves other queues once the jobs have stalled,
         // and a matching job that is running shows that there is a worker.
         match self.worker_obstacle(requirements, last_start.map(|start| start.worker.as_str())) {
@@ -208,16 +209,16 @@ impl Inspection<'_> {
     }
 
     /// Returns how long a queue's jobs may wait, or `u64::MAX` if there is no limit.
-    pub(crate) fn max_wait_ms(&self, queue: &str) -> u64 {
+    pub(crate) fn max_wait_ms(&self, queue: &str) -> Millis {
         match self.jobs.queue_limits(queue).max_wait_ms {
             None => DEFAULT_MAX_WAIT_MS,
-            Some(0) => u64::MAX,
+            Some(Millis::ZERO) => Millis::MAX,
             Some(ms) => ms,
         }
     }
 
-    pub(crate) fn age_ms(&self, since_ms: u64) -> u64 {
-        self.now_ms.saturating_sub(since_ms)
+    pub(crate) fn age_ms(&self, since_ms: LogTime) -> Millis {
+        self.now - since_ms
     }
 
     /// Returns whether these jobs had workers that appear to have stopped cleanly. An unregistered worker cannot
@@ -256,7 +257,7 @@ impl Inspection<'_> {
     /// be busy, gone, or serving other queues.
     fn worker_obstacle(&self, requirements: Requirements<'_>, last_worker: Option<&str>) -> Obstacle {
         let Requirements { handler, labels, priority, .. } = requirements;
-        let recent_since_ms = self.now_ms.saturating_sub(IDLE_MS);
+        let recent_since_ms = self.now - IDLE_MS;
         // If we cannot run the handler but another node can, that node shows up as the last worker.
         let unavailable = self.executors.unavailable.get(handler);
         // Collect the workers that could run the jobs: the last one that did, the executors, and registered workers.

@@ -31,19 +31,19 @@ pub(crate) struct NewJob {
     #[serde(alias = "run_at_ms")]
     run_at: Option<Moment>,
     /// Delay the job by this long. Use instead of `run_at`.
-    #[schemars(range(max = limits::DELAY_MS_MAX))]
+    #[schemars(range(max = limits::DELAY_MS_MAX.0))]
     delay_ms: Option<u64>,
     /// The maximum number of attempts. Defaults to 25.
     #[schemars(range(min = 1, max = limits::ATTEMPTS_MAX))]
     max_attempts: Option<u32>,
     /// The timeout for each attempt.
-    #[schemars(range(min = 1, max = limits::TIMEOUT_MS_MAX))]
+    #[schemars(range(min = 1, max = limits::TIMEOUT_MS_MAX.0))]
     timeout_ms: Option<u64>,
     /// A fixed delay between attempts, instead of a growing one.
-    #[schemars(range(max = limits::RETRY_MS_MAX))]
+    #[schemars(range(max = limits::RETRY_MS_MAX.0))]
     retry_delay_ms: Option<u64>,
     /// Discard the job unless it starts within this time.
-    #[schemars(range(min = 1, max = limits::DELAY_MS_MAX))]
+    #[schemars(range(min = 1, max = limits::DELAY_MS_MAX.0))]
     expires_ms: Option<u64>,
     /// Makes the submit safe to repeat. An alternative to the `Idempotency-Key` header.
     #[schemars(length(min = 1, max = limits::KEY_BYTES_MAX))]
@@ -84,7 +84,7 @@ struct Unique {
     #[schemars(extend("enum" = ["finished", "started", null]))]
     until: Option<String>,
     /// Hold the key for this long. Use instead of `until`.
-    #[schemars(range(max = limits::KEY_TTL_MS))]
+    #[schemars(range(max = limits::KEY_TTL_MS.0))]
     period_ms: Option<u64>,
     /// If a job holds the key: `return` it (the default), `reject` the new job, `replace` it, or `debounce` (also reschedule it).
     #[schemars(extend("enum" = ["return", "reject", "replace", "debounce", null]))]

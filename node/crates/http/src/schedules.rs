@@ -133,10 +133,10 @@ struct NewSchedule {
     #[schemars(extend("enum" = ["last", "none", "all", null]))]
     catch_up: Option<String>,
     /// Skip missed runs that are older than this. Defaults to one hour.
-    #[schemars(range(max = limits::CATCH_UP_MS_MAX))]
+    #[schemars(range(max = limits::CATCH_UP_MS_MAX.0))]
     catch_up_ms: Option<u64>,
     /// Delay each job by a random time up to this long.
-    #[schemars(range(max = limits::JITTER_MS_MAX))]
+    #[schemars(range(max = limits::JITTER_MS_MAX.0))]
     jitter_ms: Option<u64>,
     /// How to run a time that daylight saving skips or repeats: `once` (the default), `skip` or `twice`.
     #[schemars(extend("enum" = ["once", "skip", "twice", null]))]

@@ -92,7 +92,7 @@ struct Claim {
     #[schemars(range(min = 1, max = limits::CLAIM_JOBS_MAX))]
     max_jobs: Option<u32>,
     /// The duration of the lease. Defaults to 30 s.
-    #[schemars(range(min = limits::LEASE_MS_MIN, max = limits::LEASE_MS_MAX))]
+    #[schemars(range(min = limits::LEASE_MS_MIN.0, max = limits::LEASE_MS_MAX.0))]
     lease_ms: Option<u64>,
     /// How long to wait for a job (long polling). Capped at 30 s.
     wait_ms: Option<u64>,
@@ -196,7 +196,7 @@ async fn claim(call: HttpCall, claim: Claim) -> Result<Claimed, Error> {
 struct Heartbeat {
     token: u64,
     /// The new duration of the lease, counted from now. Usually the same as in the claim.
-    #[schemars(range(min = limits::LEASE_MS_MIN, max = limits::LEASE_MS_MAX))]
+    #[schemars(range(min = limits::LEASE_MS_MIN.0, max = limits::LEASE_MS_MAX.0))]
     lease_ms: u64,
 }
 
@@ -252,7 +252,7 @@ struct Fail {
     /// The error message, truncated to 4 KiB.
     error: Message,
     /// The delay before the next attempt. Overrides the job's backoff.
-    #[schemars(range(max = limits::RETRY_MS_MAX))]
+    #[schemars(range(max = limits::RETRY_MS_MAX.0))]
     retry_after_ms: Option<u64>,
     /// Discard the job instead of retrying it.
     non_retryable: Option<bool>,
@@ -274,7 +274,7 @@ async fn fail(
 struct Release {
     token: u64,
     /// The minimum delay before the job runs again.
-    #[schemars(range(max = limits::RETRY_MS_MAX))]
+    #[schemars(range(max = limits::RETRY_MS_MAX.0))]
     delay_ms: Option<u64>,
 }
 

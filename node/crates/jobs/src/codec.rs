@@ -13,7 +13,7 @@ use std::{
 };
 
 use raftdeck_state_machine::{Call, SessionId, SessionOwner};
-use raftdeck_types::JobId;
+use raftdeck_types::{JobId, LogTime, Millis};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::{
@@ -53,7 +53,7 @@ pub enum Logged<'a> {
     SetLimits(Cow<'a, SetLimits>),
     OpenSessionFor(SessionOwner),
     ChangeJob(Cow<'a, ChangeJob>),
-    Snooze(Cow<'a, [Lease]>, u64),
+    Snooze(Cow<'a, [Lease]>, Millis),
     Report(Cow<'a, Report>),
     Register(Cow<'a, Register>),
     Quiet(Cow<'a, Quiet>),
@@ -62,7 +62,7 @@ pub enum Logged<'a> {
     SubmitChecked(NewJobs<'a>, Cow<'a, Readings>),
     JoinSession(SessionId),
     Relay(Cow<'a, Relay>),
-    Trim(u64),
+    Trim(LogTime),
     Resume(Cow<'a, Requeue>, Cow<'a, Resume>),
     DeliverResults(Cow<'a, DeliverResults>),
     SetScheduleWith(Cow<'a, SetSchedule>, Cow<'a, Extras>),
@@ -79,7 +79,7 @@ pub enum Logged<'a> {
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Field<'a> {
     TrimExpiries(Cow<'a, [Expiry]>),
-    MaxWait(u64),
+    MaxWait(Millis),
     MaxDiscarded(u32),
     /// The payload of the job at this position in a submit. The job itself is logged with an empty payload.
     CompressedPayload(usize, Arc<CompressedPayload>),
@@ -215,7 +215,7 @@ impl<'a> Logged<'a> {
                 (Some(record), None) => Logged::Requeue(Borrowed(record)),
                 (Some(record), Some(resume)) => Logged::Resume(Borrowed(record), Borrowed(resume)),
             },
-            Op::Release(Release { leases, delay_ms: 0 }) => Logged::Release(Borrowed(leases)),
+            Op::Release(Release { leases, delay_ms: Millis::ZERO }) => Logged::Release(Borrowed(leases)),
             Op::Release(Release { leases, delay_ms }) => Logged::Snooze(Borrowed(leases), *delay_ms),
             Op::SetSchedule(set) if set.schedule.extras.is_empty() => Logged::SetSchedule(Borrowed(set)),
             Op::SetSchedule(set) => Logged::SetScheduleWith(Borrowed(set), Borrowed(&set.schedule.extras)),
@@ -269,7 +269,7 @@ impl<'a> Logged<'a> {
             Logged::Resume(record, resume) => {
                 Op::Retry(Retry { resume: Some(resume.into_owned()), ..record.into_owned().into() })
             }
-            Logged::Release(leases) => Op::Release(Release { leases: leases.into(), delay_ms: 0 }),
+            Logged::Release(leases) => Op::Release(Release { leases: leases.into(), delay_ms: Millis::ZERO }),
             Logged::Snooze(leases, delay_ms) => Op::Release(Release { leases: leases.into(), delay_ms }),
             Logged::SetSchedule(set) => Op::SetSchedule(set.into_owned()),
             Logged::SetScheduleWith(set, extras) => {

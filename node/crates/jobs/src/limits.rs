@@ -3,6 +3,8 @@
 //! These bounds decide what is evicted and how much work one log entry may do. All replicas must use the same values,
 //! so changing one requires a new log format.
 
+use raftdeck_types::Millis;
+
 pub use raftdeck_state_machine::{SESSION_BYTES_MAX, SESSION_TTL_MS, SESSIONS_MAX};
 pub use raftdeck_types::limits::*;
 
@@ -25,11 +27,11 @@ pub const PAUSED_QUEUES_MAX: usize = 1000;
 /// Maximum number of registered workers.
 pub const WORKERS_MAX: usize = 10_000;
 /// How long a worker's registration lasts unless the worker renews it.
-pub const WORKER_TTL_MS: u64 = 120_000;
+pub const WORKER_TTL_MS: Millis = Millis(120_000);
 /// Maximum number of handlers that workers may register.
 pub const HANDLERS_MAX: usize = 10_000;
 /// How long we remember a handler, at least, after its last worker has gone.
-pub const HANDLER_TTL_MS: u64 = 30 * DAY_MS;
+pub const HANDLER_TTL_MS: Millis = Millis::DAY.times(30);
 /// Maximum number of finished batches to remember. The batch that finished first is evicted first.
 pub const FINISHED_BATCHES_MAX: usize = 100_000;
 pub const SCHEDULES_MAX: usize = 10_000;
@@ -38,7 +40,7 @@ pub const WHOLE_PPM: u32 = 1_000_000;
 /// Maximum number of queues with limits.
 pub const LIMITED_QUEUES_MAX: usize = 10_000;
 /// How late a schedule may fire before the run counts as missed. This is longer than a leader election.
-pub const LATE_MS_MAX: u64 = 10_000;
+pub const LATE_MS_MAX: Millis = Millis(10_000);
 /// Maximum number of entries in a schedule's history.
 pub const FIRES_KEPT: u32 = 1000;
 /// Maximum number of entries in all schedule histories. Beyond this, a new entry evicts older ones of its schedule.
@@ -48,7 +50,7 @@ pub const BACKFILL_MAX: usize = 1000;
 /// Maximum number of idle queues (without live jobs) to remember. The longest idle queue is evicted first.
 pub const IDLE_QUEUES_MAX: usize = 10_000;
 /// How long we remember an idle queue.
-pub const IDLE_QUEUE_TTL_MS: u64 = 7 * DAY_MS;
+pub const IDLE_QUEUE_TTL_MS: Millis = Millis::DAY.times(7);
 /// Number of finished jobs whose last reply we keep, in order to answer a repeated ack or fail.
 pub const RECENT_MAX: usize = 10_000;
 /// Maximum number of events in a job's history. Older events are dropped, and only counted.
@@ -70,21 +72,21 @@ pub const EXTRA_MOVES_MAX: u32 = 16;
 pub const REWINDS_KEPT: usize = 100;
 /// If log time goes back by less than this, no scheduled run is repeated. As in cron, a longer step counts as the
 /// correction of a clock that was plainly wrong, and a time that has run too early runs again when it really comes.
-pub const SMALL_REWIND_MS: u64 = 3 * 60 * 60 * 1000;
+pub const SMALL_REWIND_MS: Millis = Millis(3 * 60 * 60 * 1000);
 /// Maximum number of users with a share, i.e. a quota.
 pub const SHARES_MAX: usize = 10_000;
 
 /// The bounds as runtime values, so that tests can lower them.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Bounds {
-    pub(crate) key_ttl_ms: u64,
+    pub(crate) key_ttl_ms: Millis,
     pub(crate) paused_max: usize,
     pub(crate) limited_max: usize,
     pub(crate) schedules_max: usize,
     pub(crate) fires_kept: u32,
     pub(crate) fires_max: usize,
     pub(crate) idle_queues_max: usize,
-    pub(crate) idle_queue_ttl_ms: u64,
+    pub(crate) idle_queue_ttl_ms: Millis,
     pub(crate) recent_max: usize,
     pub(crate) claim_bytes_max: usize,
     pub(crate) tick_moves_max: u32,

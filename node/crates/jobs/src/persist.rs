@@ -10,7 +10,7 @@ use std::{
 };
 
 use raftdeck_state_machine::{At, LogFormat, Persisted, Skipped, digest};
-use raftdeck_types::{JobId, JobState, Name};
+use raftdeck_types::{JobId, JobState, LogTime, Name};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -69,7 +69,7 @@ pub enum Stored {
 pub struct Meta {
     pub next_id: JobId,
     /// The log time.
-    pub now_ms: u64,
+    pub now: LogTime,
     /// The number of jobs that have finished so far.
     pub finish_seq: u64,
     /// Sum of the digests of all finished jobs.
@@ -79,8 +79,8 @@ pub struct Meta {
 }
 
 impl raftdeck_state_machine::Meta for Meta {
-    fn now_ms(&self) -> u64 {
-        self.now_ms
+    fn now(&self) -> LogTime {
+        self.now
     }
 
     fn state_hash(&self) -> u64 {
@@ -174,7 +174,7 @@ impl Jobs {
     pub fn delete_finished(&mut self, which: FinishedJobs, at: At) {
         self.statistics.dismiss_all(&which);
         // Cap the bounds, so that jobs that finish from now on are kept however late storage applies the deletion.
-        let before_ms = which.before_ms.min(at.now_ms);
+        let before_ms = which.before_ms.min(at.now);
         self.deleted.push(FinishedJobs { before_ms, through_seq: self.finish_seq, ..which });
         self.record_deletion(at);
     }
@@ -270,7 +270,7 @@ impl Jobs {
     }
 
     /// See [`raftdeck_state_machine::Service::state_hash`].
-    pub(crate) fn hash(&self, now_ms: u64, sessions_digest: u64) -> u64 {
+    pub(crate) fn hash(&self, now: LogTime, sessions_digest: u64) -> u64 {
         let changed = self.changed.iter().filter_map(|id| self.job(*id)).map(|job| job.digest());
         let jobs_digest = changed.fold(self.live.digest().wrapping_add(self.finished_digest), u64::wrapping_add);
         // Sum the digests of the small tables. An empty table adds 0, so introducing one does not change the hash.
@@ -298,7 +298,7 @@ impl Jobs {
             self.ledger.charges.digest(),
         ];
         let tables_digest = tables.into_iter().fold(sessions_digest, u64::wrapping_add);
-        digest(&(jobs_digest, tables_digest, self.next_id, now_ms, self.finish_seq))
+        digest(&(jobs_digest, tables_digest, self.next_id, now, self.finish_seq))
     }
 
     /// Finishes a restore after the tables have been loaded, by adding the live jobs. All but the first few are cold.
@@ -375,7 +375,7 @@ impl Jobs {
         self.next_id = meta.next_id;
         self.finish_seq = meta.finish_seq;
         self.finished_digest = meta.finished_digest;
-        self.counts.restore(meta.now_ms);
+        self.counts.restore(meta.now);
         Ok(self.recents.restore(meta.finish_seq, self.bounds.recent_max)?)
     }
 

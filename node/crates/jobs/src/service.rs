@@ -6,7 +6,7 @@ use raftdeck_state_machine::{
     At, Call, DecodeError, EpochStart, Feature, LogFormat, Persisted, Rewind, Service, SessionRefusal, SessionReply,
     Skipped, decode, encode,
 };
-use raftdeck_types::JobId;
+use raftdeck_types::{JobId, LogTime, Millis};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -90,24 +90,24 @@ impl Service for Jobs {
         self.execute(&call.op, call.user.as_deref(), at, events)
     }
 
-    fn next_due_ms(&self) -> Option<u64> {
+    fn next_due_ms(&self) -> Option<LogTime> {
         // A signal that has not reached all its jobs is due immediately.
-        let signals = (!self.blocked.signals.is_empty()).then_some(0);
+        let signals = (!self.blocked.signals.is_empty()).then_some(LogTime::ZERO);
         let others = [
             self.keys.due_ms(&self.bounds, &self.ledger).map(|due_ms| self.skipped.to_log(due_ms)),
             self.schedules.due_ms(),
-            self.rewinds.has_unplanned_schedules().then_some(0),
-            self.limited.due_ms().map(|due_ms| self.rewinds.log_ms(due_ms)),
-            (!self.limited.sweeps.is_empty()).then_some(0),
+            self.rewinds.has_unplanned_schedules().then_some(LogTime::ZERO),
+            self.limited.due_ms().map(|due_ms| self.rewinds.to_log(due_ms)),
+            (!self.limited.sweeps.is_empty()).then_some(LogTime::ZERO),
             self.uniques
                 .due_ms()
                 .filter(|_| self.format.has(Feature::FairSteps))
-                .map(|due_ms| self.rewinds.log_ms(due_ms)),
+                .map(|due_ms| self.rewinds.to_log(due_ms)),
             self.workers.due_ms().map(|due_ms| self.skipped.to_log(due_ms)),
         ];
         // While storage is behind, don't ask for ticks that would change more jobs.
         let job = self.due.first(self.skipped).map(|(due_ms, _)| due_ms);
-        let sweep = self.rewinds.has_unadjusted_jobs().then_some(0);
+        let sweep = self.rewinds.has_unadjusted_jobs().then_some(LogTime::ZERO);
         let job_times = if self.backpressure.is_behind() { [None; 3] } else { [job, signals, sweep] };
         others.into_iter().chain(job_times).flatten().min()
     }
@@ -151,9 +151,9 @@ impl Service for Jobs {
         self.cool(records, warm_bytes);
     }
 
-    fn meta(&self, now_ms: u64, state_hash: u64) -> Meta {
+    fn meta(&self, now: LogTime, state_hash: u64) -> Meta {
         let Self { next_id, finish_seq, finished_digest, .. } = *self;
-        Meta { next_id, now_ms, finish_seq, finished_digest, state_hash }
+        Meta { next_id, now, finish_seq, finished_digest, state_hash }
     }
 
     fn restore(&mut self, meta: &Meta, live: JobRecords) -> Result<(), RestoreError> {
@@ -172,7 +172,7 @@ impl Service for Jobs {
         self.begin_rewind(rewind);
     }
 
-    fn jump(&mut self, index: u64, by_ms: u64) {
+    fn jump(&mut self, index: u64, by_ms: Millis) {
         self.rewinds.reverse(index, by_ms);
     }
 
@@ -198,8 +198,8 @@ impl Service for Jobs {
         self.token_offset = offset;
     }
 
-    fn state_hash(&self, now_ms: u64, sessions_digest: u64) -> u64 {
-        self.hash(now_ms, sessions_digest)
+    fn state_hash(&self, now: LogTime, sessions_digest: u64) -> u64 {
+        self.hash(now, sessions_digest)
     }
 }
 

@@ -1,5 +1,7 @@
 //! Creates a store from the contents of another one, such as an etcd snapshot.
 
+use raftdeck_types::LogTime;
+
 use crate::{Auth, KeyValue, Keys, LeaseId};
 
 /// The contents of a store, as far as clients can see them.
@@ -20,7 +22,7 @@ impl From<Contents> for Keys {
     fn from(Contents { revision, compacted, changes, leases, auth }: Contents) -> Keys {
         let mut keys = Keys::default();
         for (lease, ttl_s) in leases {
-            let _ = keys.leases.grant(lease, ttl_s, 0); // If an id occurs twice, the first lease wins.
+            let _ = keys.leases.grant(lease, ttl_s, LogTime::ZERO); // If an id occurs twice, the first lease wins.
         }
         for change in changes {
             let old_lease = keys.history.newest(&change.key).map(|old| old.lease);

@@ -6,13 +6,14 @@
 //! renewed. Neither case has to update every lease.
 //!
 //! *Log time* is the time in the log entries. *Steady time* is log time minus any clock jumps. The table uses steady
-//! time minus the pauses, so a clock jump never expires a lease. Arguments named `now_ms`, and all results, are in log
+//! time minus the pauses, so a clock jump never expires a lease. Arguments named `now`, and all results, are in log
 //! time.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use raftdeck_state_machine::{Footprint, Skipped, Table, Tracked, tree_bytes};
+use raftdeck_types::{LogTime, Millis, SteadyTime};
 use serde::{Deserialize, Serialize};
 
 use crate::{LeaseId, Refusal};
@@ -22,14 +23,14 @@ use crate::{LeaseId, Refusal};
 pub struct Lease {
     pub ttl_s: i64,
     /// When the lease was granted or last renewed, in steady time.
-    pub renewed_ms: u64,
+    pub renewed_ms: SteadyTime,
 }
 
 impl Lease {
     /// Returns when the lease expires, treating it as renewed no earlier than `from_ms`.
-    fn ends_ms(self, from_ms: u64) -> u64 {
-        let ttl_ms = u64::try_from(self.ttl_s).unwrap_or(0).saturating_mul(1000);
-        self.renewed_ms.max(from_ms).saturating_add(ttl_ms)
+    fn ends_ms(self, from_ms: SteadyTime) -> SteadyTime {
+        let ttl_ms = u64::try_from(self.ttl_s).unwrap_or(0) * Millis::SECOND;
+        self.renewed_ms.max(from_ms) + ttl_ms
     }
 }
 
@@ -39,7 +40,7 @@ pub struct LeaseView {
     pub lease: LeaseId,
     pub ttl_s: i64,
     /// When the lease expires, in log time.
-    pub ends_ms: u64,
+    pub ends_ms: LogTime,
     pub keys: Vec<Bytes>,
 }
 
@@ -48,7 +49,7 @@ pub struct LeaseView {
 pub struct LeaseRef<'a> {
     pub id: LeaseId,
     pub ttl_s: i64,
-    pub ends_ms: u64,
+    pub ends_ms: LogTime,
     pub keys: &'a BTreeSet<Bytes>,
 }
 
@@ -65,7 +66,7 @@ impl Table for LeaseTable {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Pauses {
     /// The total time for which the lease clock has been paused.
-    sum_ms: u64,
+    sum_ms: Millis,
     /// The number of new leaders since the last operation. Each leader only knows the outage before its own term.
     new_leaders: u8,
 }
@@ -93,7 +94,7 @@ pub(crate) struct Leases {
     /// Those of the keys that stand in the queue of a lock.
     lock_keys: BTreeSet<(LeaseId, Bytes)>,
     /// The leases ordered by expiry, ignoring `from_ms`.
-    due: BTreeSet<(u64, LeaseId)>,
+    due: BTreeSet<(SteadyTime, LeaseId)>,
 }
 
 impl Footprint for Leases {
@@ -112,13 +113,13 @@ impl Footprint for Leases {
 impl Leases {
     /// Rebuilds the indexes after the table has been loaded.
     pub(crate) fn restore(&mut self, keys: impl Iterator<Item = (LeaseId, Bytes)>) {
-        self.due = self.table.iter().map(|(id, lease)| (lease.ends_ms(0), *id)).collect();
+        self.due = self.table.iter().map(|(id, lease)| (lease.ends_ms(SteadyTime::ZERO), *id)).collect();
         keys.for_each(|(lease, key)| self.attach(lease, key));
     }
 
     /// Returns the offset between log time and the table's time.
     pub(crate) fn clock(&self) -> Skipped {
-        self.skipped.plus(self.pauses.get(&ROW).map_or(0, |pauses| pauses.sum_ms))
+        self.skipped.plus(self.pauses.get(&ROW).map_or(Millis::ZERO, |pauses| pauses.sum_ms))
     }
 
     /// Resets the count of new leaders. Counting only starts once a lease exists.
@@ -138,9 +139,9 @@ impl Leases {
 
     /// Pauses the clock for the outage before the current leader. Returns false, and does nothing, unless exactly one
     /// leader has started since the last operation: we would not know the length of any earlier outage.
-    pub(crate) fn pause(&mut self, ms: u64) -> bool {
+    pub(crate) fn pause(&mut self, ms: Millis) -> bool {
         let Some(&Pauses { sum_ms, new_leaders: 1 }) = self.pauses.get(&ROW) else { return false };
-        self.pauses.insert(ROW, Pauses { sum_ms: sum_ms.saturating_add(ms), new_leaders: 0 });
+        self.pauses.insert(ROW, Pauses { sum_ms: sum_ms + ms, new_leaders: 0 });
         true
     }
 
@@ -148,31 +149,31 @@ impl Leases {
         self.table.get(&id).is_some()
     }
 
-    pub(crate) fn grant(&mut self, id: LeaseId, ttl_s: i64, now_ms: u64) -> Result<(), Refusal> {
+    pub(crate) fn grant(&mut self, id: LeaseId, ttl_s: i64, now: LogTime) -> Result<(), Refusal> {
         if self.has(id) {
             return Err(Refusal::LeaseExists);
         }
-        self.set(id, Lease { ttl_s, renewed_ms: self.clock().to_steady(now_ms) });
+        self.set(id, Lease { ttl_s, renewed_ms: self.clock().to_steady(now) });
         Ok(())
     }
 
     /// Renews a lease and returns its TTL, or 0 if it does not exist.
-    pub(crate) fn renew(&mut self, id: LeaseId, now_ms: u64) -> i64 {
+    pub(crate) fn renew(&mut self, id: LeaseId, now: LogTime) -> i64 {
         let Some(&lease) = self.table.get(&id) else { return 0 };
-        self.due.remove(&(lease.ends_ms(0), id));
-        self.set(id, Lease { renewed_ms: self.clock().to_steady(now_ms), ..lease });
+        self.due.remove(&(lease.ends_ms(SteadyTime::ZERO), id));
+        self.set(id, Lease { renewed_ms: self.clock().to_steady(now), ..lease });
         lease.ttl_s
     }
 
     fn set(&mut self, id: LeaseId, lease: Lease) {
-        self.due.insert((lease.ends_ms(0), id));
+        self.due.insert((lease.ends_ms(SteadyTime::ZERO), id));
         self.table.insert(id, lease);
     }
 
     /// Removes a lease, and returns its keys.
     pub(crate) fn remove(&mut self, id: LeaseId) -> Option<BTreeSet<Bytes>> {
         let lease = self.table.remove(&id)?;
-        self.due.remove(&(lease.ends_ms(0), id));
+        self.due.remove(&(lease.ends_ms(SteadyTime::ZERO), id));
         let of_lease = self.lock_keys.range((id, Bytes::new())..).take_while(|(other, _)| *other == id);
         for entry in Vec::from_iter(of_lease.cloned()) {
             self.lock_keys.remove(&entry);
@@ -203,20 +204,20 @@ impl Leases {
     }
 
     /// Returns the earliest time at which a lease may expire.
-    pub(crate) fn due_ms(&self) -> Option<u64> {
+    pub(crate) fn due_ms(&self) -> Option<LogTime> {
         self.due.first().map(|(due_ms, _)| self.clock().to_log(*due_ms))
     }
 
     /// Returns the next expired lease, treating all leases as renewed no earlier than `from_ms`. If a lease only
     /// survives thanks to `from_ms`, we store that as its renewal time, which costs one unit of the work budget
     /// `budget`. The search stops when `budget` is 0.
-    pub(crate) fn next_expired(&mut self, from_ms: u64, now_ms: u64, budget: &mut usize) -> Option<LeaseId> {
-        let now_ms = self.clock().to_steady(now_ms);
+    pub(crate) fn next_expired(&mut self, from_ms: SteadyTime, now: LogTime, budget: &mut usize) -> Option<LeaseId> {
+        let now = self.clock().to_steady(now);
         while *budget > 0
-            && let Some((due_ms, id)) = self.due.first().copied().filter(|(due_ms, _)| *due_ms <= now_ms)
+            && let Some((due_ms, id)) = self.due.first().copied().filter(|(due_ms, _)| *due_ms <= now)
         {
             let lease = self.table.get(&id).copied()?;
-            if lease.ends_ms(from_ms) <= now_ms {
+            if lease.ends_ms(from_ms) <= now {
                 return Some(id);
             }
             *budget -= 1;
@@ -226,23 +227,23 @@ impl Leases {
         None
     }
 
-    pub(crate) fn all(&self, from_ms: u64) -> impl Iterator<Item = LeaseRef<'_>> {
+    pub(crate) fn all(&self, from_ms: SteadyTime) -> impl Iterator<Item = LeaseRef<'_>> {
         self.table.iter().map(move |(id, lease)| self.lease_ref(*id, *lease, from_ms))
     }
 
     /// Returns the lock, the key and the lease of each client that holds or awaits a lock.
-    pub(crate) fn lock_keys(&self, from_ms: u64) -> impl Iterator<Item = (&[u8], &Bytes, LeaseRef<'_>)> {
+    pub(crate) fn lock_keys(&self, from_ms: SteadyTime) -> impl Iterator<Item = (&[u8], &Bytes, LeaseRef<'_>)> {
         self.lock_keys.iter().filter_map(move |(id, key)| {
             Some((lock_of(key, *id)?, key, self.lease_ref(*id, *self.table.get(id)?, from_ms)))
         })
     }
 
-    fn lease_ref(&self, id: LeaseId, lease: Lease, from_ms: u64) -> LeaseRef<'_> {
+    fn lease_ref(&self, id: LeaseId, lease: Lease, from_ms: SteadyTime) -> LeaseRef<'_> {
         LeaseRef { id, ttl_s: lease.ttl_s, ends_ms: self.clock().to_log(lease.ends_ms(from_ms)), keys: self.keys(id) }
     }
 
     /// Returns a view of a lease, without its keys.
-    pub(crate) fn view(&self, id: LeaseId, from_ms: u64) -> Option<LeaseView> {
+    pub(crate) fn view(&self, id: LeaseId, from_ms: SteadyTime) -> Option<LeaseView> {
         let lease = self.table.get(&id)?;
         Some(LeaseView {
             lease: id,

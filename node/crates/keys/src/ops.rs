@@ -3,6 +3,7 @@
 use std::fmt;
 
 use bytes::Bytes;
+use raftdeck_types::Millis;
 use serde::{Deserialize, Serialize};
 
 use crate::{Alarm, AuthChange, Found, KeyValue, LeaseId, LeaseView, Range, Refusal, Sender, Span, Txn};
@@ -62,7 +63,7 @@ pub enum Op {
     },
     /// A new leader's first operation, which reports that the group had no leader for at most this long.
     Outage {
-        ms: u64,
+        ms: Millis,
     },
 }
 

@@ -8,6 +8,7 @@
 //! can be granted and renewed, but all other changes are refused with [`Refusal::Busy`].
 
 use raftdeck_state_machine::{At, Feature, Table, Tracked};
+use raftdeck_types::SteadyTime;
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -234,12 +235,12 @@ impl Keys {
     }
 
     /// Removes expired leases, as far as this entry's budget allows.
-    pub(crate) fn expire_leases(&mut self, from_ms: u64, at: At) {
+    pub(crate) fn expire_leases(&mut self, from_ms: SteadyTime, at: At) {
         for count in 0..TICK_LEASES_MAX {
             // Updating a lease costs `CHANGE_WORK`, so convert the budget to a number of leases and back.
             let maximum = self.pieces.left().div_ceil(CHANGE_WORK);
             let mut unused = maximum;
-            let ended = self.leases.next_expired(from_ms, at.now_ms, &mut unused);
+            let ended = self.leases.next_expired(from_ms, at.now, &mut unused);
             self.pieces.spend((maximum - unused) * CHANGE_WORK);
             // A lease that expires over several pieces blocks writers. If this lease's keys do not fit in the remaining
             // budget, we leave it for the next tick. The first lease of a tick always starts.

@@ -7,6 +7,7 @@
 mod compaction;
 
 use raftdeck_state_machine::{At, Feature, Footprint as _, LogFormat, Persisted, Skipped, Table, Tracked};
+use raftdeck_types::{LogTime, SteadyTime};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -44,14 +45,21 @@ struct Counters {
     /// The history has been garbage-collected up to this sequence number.
     cleaned: u64,
     /// All leases count as renewed no earlier than this steady time.
-    leases_from_ms: u64,
+    leases_from_ms: SteadyTime,
     /// Whether a new leader has started, and the leases have not been extended for it yet.
     has_new_leader: bool,
 }
 
 impl Default for Counters {
     fn default() -> Self {
-        Self { revision: 1, compacted: -1, last_seq: 0, cleaned: 0, leases_from_ms: 0, has_new_leader: false }
+        Self {
+            revision: 1,
+            compacted: -1,
+            last_seq: 0,
+            cleaned: 0,
+            leases_from_ms: SteadyTime::ZERO,
+            has_new_leader: false,
+        }
     }
 }
 
@@ -112,7 +120,7 @@ impl Keys {
             }
             Op::Compact { revision } => self.compact(*revision),
             Op::Grant { lease, ttl_s } => {
-                self.leases.grant(*lease, *ttl_s, at.now_ms).map(|()| Outcome::Granted { ttl_s: *ttl_s })
+                self.leases.grant(*lease, *ttl_s, at.now).map(|()| Outcome::Granted { ttl_s: *ttl_s })
             }
             Op::Revoke { lease } if self.leases.has(*lease) => self.begin(Task::EndLease(*lease), at),
             Op::Revoke { .. } => Err(Refusal::NoLease),
@@ -162,7 +170,7 @@ impl Keys {
 
     /// Renews a lease and returns its TTL, or 0 if the lease does not exist or is being deleted.
     fn renew(&mut self, lease: LeaseId, at: At) -> i64 {
-        if self.pieces.is_ending(lease) { 0 } else { self.leases.renew(lease, at.now_ms) }
+        if self.pieces.is_ending(lease) { 0 } else { self.leases.renew(lease, at.now) }
     }
 
     /// Checks that the sender may execute an operation, and that no alarm forbids it.
@@ -184,10 +192,10 @@ impl Keys {
     }
 
     /// Returns the earliest time at which [`Keys::tick`] would change something.
-    pub fn next_due_ms(&self) -> Option<u64> {
+    pub fn next_due_ms(&self) -> Option<LogTime> {
         let Counters { compacted, cleaned, has_new_leader, .. } = self.counters();
         let is_due = has_new_leader || self.in_flight().is_some() || self.history.has_garbage(cleaned, compacted);
-        if is_due { Some(0) } else { self.leases.due_ms() }
+        if is_due { Some(LogTime::ZERO) } else { self.leases.due_ms() }
     }
 
     /// Records that a new leader has started. The next operation may tell us how long the outage was.
@@ -211,7 +219,7 @@ impl Keys {
     /// Restarts the TTLs of all leases, if there is a new leader and we have not extended them by its outage.
     fn restart_ttls_for_new_leader(&mut self, at: At) {
         if self.counters().has_new_leader {
-            let steady_ms = self.leases.clock().to_steady(at.now_ms);
+            let steady_ms = self.leases.clock().to_steady(at.now);
             self.update_counters(|counters| {
                 counters.has_new_leader = false;
                 counters.leases_from_ms = steady_ms;
@@ -609,7 +617,7 @@ impl Keys {
 
     /// Like [`Keys::restore`], for tables that have lost rows. `lost_values` are the sorted sequence numbers of the
     /// lost values.
-    pub fn restore_without(&mut self, lost_values: &[u64], now_ms: u64) {
+    pub fn restore_without(&mut self, lost_values: &[u64], now: LogTime) {
         // If the history has changes beyond the last recorded sequence number, the counters are stale. Advance them.
         let last = self.history.after(self.last_seq()).last().map(|(seq, change)| (seq, change.modified));
         if let Some((seq, revision)) = last {
@@ -622,7 +630,7 @@ impl Keys {
         let leases = self.history.read(&Span::prefix(""), i64::MAX).map(|key| key.lease);
         for lease in Vec::from_iter(leases.filter(|lease| *lease != LeaseId::NONE && !self.pieces.is_ending(*lease))) {
             // Recreate lost leases. The grant fails harmlessly if the lease still exists.
-            let _ = self.leases.grant(lease, LOST_LEASE_TTL_S, now_ms);
+            let _ = self.leases.grant(lease, LOST_LEASE_TTL_S, now);
         }
     }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use raftdeck_raft::{NodeId, Term};
+use raftdeck_types::Millis;
 
 use crate::{
     Observed, Refusal, Report, State, Table, Zone, hashing, plan,
@@ -110,7 +111,7 @@ fn measure(table: &Table, zone: Zone, replicas: usize) -> Result<[Comparison; 3]
 fn settle(table: &Table) -> Table {
     let mut table = table.clone();
     let mut observed = Observed::default();
-    while let Some(order) = plan(&table, &observed, Term(1), u64::MAX) {
+    while let Some(order) = plan(&table, &observed, Term(1), Millis::MAX) {
         table.apply(order).expect("the order was planned from this table");
         for (&id, group) in table.groups() {
             observed.reports.insert(id, Report { epoch: group.epoch, has_moved: true });

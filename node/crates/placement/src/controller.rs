@@ -1,6 +1,7 @@
 //! The placement controller, which plans the next few moves towards the best placement.
 
 use raftdeck_raft::{NodeId, Term};
+use raftdeck_types::Millis;
 
 use crate::{Group, Move, Observed, Order, State, Table, goal};
 
@@ -20,7 +21,7 @@ enum Reason {
 ///
 /// `term` is the term in which the controller's node leads. The first order of a term fences off earlier controllers,
 /// so we return it even if it is empty.
-pub fn plan(table: &Table, observed: &Observed, term: Term, dead_after_ms: u64) -> Option<Order> {
+pub fn plan(table: &Table, observed: &Observed, term: Term, dead_after_ms: Millis) -> Option<Order> {
     let mut next = table.clone();
     // Mark long-silent nodes as dead, and revive those that answer again.
     for (id, node) in &mut next.nodes {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use raftdeck_raft::{GroupId, NodeId};
+use raftdeck_types::Millis;
 
 use crate::{Epoch, Group};
 
@@ -20,7 +21,7 @@ pub struct Report {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Observed {
     /// How long each unresponsive node has been silent. A new controller starts these times at 0.
-    pub silent_ms: BTreeMap<NodeId, u64>,
+    pub silent_ms: BTreeMap<NodeId, Millis>,
     /// The latest report of each group. A report may be stale or missing.
     pub reports: BTreeMap<GroupId, Report>,
     /// The groups whose leader has answered. Such a group has a quorum even if most replicas in its table row are

@@ -9,14 +9,15 @@
 use std::collections::BTreeSet;
 
 use raftdeck_raft::{GroupId, Index, Learner, Membership, NodeId, Raft, RoleKind, Term};
+use raftdeck_types::{Millis, ReplicaTime};
 
 use crate::{Epoch, Group, Move, Placement, Report};
 
 /// How long a new leader waits before a transfer. The preferred leader may have just handed over in order to stop.
-const MIN_LEADERSHIP_MS: u64 = 2_000;
+const MIN_LEADERSHIP_MS: Millis = Millis(2_000);
 
 /// The minimum time between transfers. A transfer blocks writes, and may keep failing if its target cannot lead.
-const TRANSFER_EVERY_MS: u64 = 5_000;
+const TRANSFER_EVERY_MS: Millis = Millis(5_000);
 
 /// The next action for a group's leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,7 +38,7 @@ pub struct Reconciler {
     silent_ticks: u64,
     term: Term,
     /// The earliest time at which we may start a leadership transfer.
-    transfer_after_ms: u64,
+    transfer_after_ms: ReplicaTime,
     /// The epoch of the row that the group was following when this term began.
     inherited_epoch: Option<Epoch>,
     /// The followers that are resyncing from a snapshot. They stay here until they are ready or go silent.
@@ -52,7 +53,7 @@ impl Reconciler {
             group,
             silent_ticks,
             term: Term(0),
-            transfer_after_ms: 0,
+            transfer_after_ms: ReplicaTime::ZERO,
             inherited_epoch: None,
             resyncing: BTreeSet::new(),
             commit: Index(0),
@@ -69,7 +70,7 @@ impl Reconciler {
         own: &Placement,
         row: &Group,
         removed: &BTreeSet<NodeId>,
-        now_ms: u64,
+        now: ReplicaTime,
     ) -> Option<Step> {
         let previous_commit = std::mem::replace(&mut self.commit, raft.commit());
         if !is_settled(raft) || raft.is_transferring() {
@@ -79,7 +80,7 @@ impl Reconciler {
         // leader.
         if self.term != raft.term() {
             self.term = raft.term();
-            self.transfer_after_ms = self.transfer_after_ms.max(now_ms + MIN_LEADERSHIP_MS);
+            self.transfer_after_ms = self.transfer_after_ms.max(now + MIN_LEADERSHIP_MS);
             self.inherited_epoch = own.followed().map(|followed| followed.epoch);
         }
         // Act only on a row that is in the group's own log, so that no later leader can go back to an older one.
@@ -109,8 +110,8 @@ impl Reconciler {
         self.resyncing = resyncing.map(|(node, _)| node).collect();
         let must_keep_leading = !self.resyncing.is_empty() && self.inherited_epoch == Some(row.epoch) && keeps_vote;
         match successor {
-            Some(&node) if now_ms >= self.transfer_after_ms && !must_keep_leading => {
-                self.transfer_after_ms = now_ms + TRANSFER_EVERY_MS;
+            Some(&node) if now >= self.transfer_after_ms && !must_keep_leading => {
+                self.transfer_after_ms = now + TRANSFER_EVERY_MS;
                 Some(Step::Transfer(node))
             }
             _ => (next != *current).then_some(Step::Change(next)),
@@ -238,13 +239,13 @@ mod tests {
         run(&mut nodes, 100);
 
         let (mut reconciler, mut own) = (Reconciler::new(GroupId(2), 50), Placement::default());
-        let mut step = |epoch, now_ms| {
+        let mut step = |epoch, now| {
             let row = Group { replicas: ids.into(), leader: ids[1], moving: None, is_pinned: false, epoch };
             own.apply(&Op::Follow(row.clone())).unwrap();
-            reconciler.step(&nodes[0], &own, &row, &BTreeSet::new(), now_ms)
+            reconciler.step(&nodes[0], &own, &row, &BTreeSet::new(), now)
         };
-        assert_eq!([step(Epoch(1), 0), step(Epoch(1), 60_000)], [None, None]);
-        assert_eq!(step(Epoch(2), 60_001), Some(Step::Transfer(ids[1])));
+        assert_eq!([step(Epoch(1), ReplicaTime::ZERO), step(Epoch(1), ReplicaTime(60_000))], [None, None]);
+        assert_eq!(step(Epoch(2), ReplicaTime(60_001)), Some(Step::Transfer(ids[1])));
     }
 
     #[test]

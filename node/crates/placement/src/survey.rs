@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use raftdeck_raft::{GroupId, NodeId, Raft, RoleKind, Term};
+use raftdeck_types::Millis;
 
 use crate::{Group, Observed, Op, Report, Table, Zone, plan};
 
@@ -14,7 +15,7 @@ pub struct Survey {
     /// The members of group 1, which are all the nodes in the cluster.
     members: Vec<NodeId>,
     observed: Observed,
-    dead_after_ms: u64,
+    dead_after_ms: Millis,
     /// The zone of each node that has answered our query.
     zones: BTreeMap<NodeId, Zone>,
 }
@@ -22,17 +23,17 @@ pub struct Survey {
 /// The timeouts by which the controller judges nodes.
 #[derive(Clone, Copy, Debug)]
 pub struct Timeouts {
-    pub tick_ms: u64,
+    pub tick_ms: Millis,
     /// A node that has been silent this long is given no new replicas or leaderships.
-    pub silent_after_ms: u64,
+    pub silent_after_ms: Millis,
     /// A node that has been silent this long is considered dead, and its replicas are moved.
-    pub dead_after_ms: u64,
+    pub dead_after_ms: Millis,
 }
 
 impl Survey {
     /// Starts a survey on group 1's replica, which has been the leader for `led_ms`. Returns `None` unless it has led
     /// for long enough to know which nodes are silent.
-    pub fn start(raft: &Raft, table: &Table, led_ms: u64, timeouts: Timeouts) -> Option<Survey> {
+    pub fn start(raft: &Raft, table: &Table, led_ms: Millis, timeouts: Timeouts) -> Option<Survey> {
         let Timeouts { tick_ms, silent_after_ms, dead_after_ms } = timeouts;
         if raft.role() != RoleKind::Leader || !raft.has_recent_contact() || led_ms <= silent_after_ms {
             return None;
@@ -45,7 +46,7 @@ impl Survey {
             // If we have no record of hearing from the node, count it as silent for as long as we have led.
             let ms = last_contact.get(node).copied().flatten().map_or(led_ms, |ticks| ticks * tick_ms);
             // Round the time, so that successive surveys are equal while nothing changes.
-            let rounded_ms = if ms >= dead_after_ms { dead_after_ms } else { 0 };
+            let rounded_ms = if ms >= dead_after_ms { dead_after_ms } else { Millis::ZERO };
             (ms >= silent_after_ms).then_some((*node, rounded_ms))
         });
         let observed = Observed { silent_ms: silent.collect(), ..Observed::default() };

@@ -2,9 +2,11 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// Returns the machine's wall-clock time in Unix milliseconds.
+use raftdeck_types::{Millis, WallTime};
+
+/// Returns the machine's wall-clock time.
 #[must_use]
-pub fn wall_ms() -> u64 {
+pub fn wall_ms() -> WallTime {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
+    WallTime::ZERO + Millis::from(since)
 }

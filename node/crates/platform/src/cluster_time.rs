@@ -13,6 +13,7 @@
 use std::{sync::OnceLock, time::Duration};
 
 use raftdeck_shared::wire::ClusterClock;
+use raftdeck_types::{LogTime, Millis, WallTime};
 use thiserror::Error;
 use tokio::{
     sync::watch,
@@ -24,7 +25,7 @@ use crate::clock::wall_ms;
 const SPEED_PERCENT_MAX: u32 = 1000;
 
 /// Maximum time from now until a setting's lease expires. This also bounds how far off a console's clock can be.
-const LEASE_MS_MAX: u64 = 15_000;
+const LEASE_MS_MAX: Millis = Millis(15_000);
 
 static CONTROLLED: OnceLock<ControlledClock> = OnceLock::new();
 
@@ -58,7 +59,7 @@ pub fn setting() -> Option<ClusterClock> {
 /// Applies a console's setting, unless we already have a newer one.
 pub fn set(setting: ClusterClock) -> Result<(), ClockError> {
     let controlled = CONTROLLED.get().ok_or(ClockError::NotAllowed)?;
-    if setting.until_ms.saturating_add(LEASE_MS_MAX) < wall_ms() {
+    if WallTime(setting.until_ms) + LEASE_MS_MAX < wall_ms() {
         return Err(ClockError::OutOfRange);
     }
     controlled.set(setting, wall_ms())
@@ -77,10 +78,11 @@ pub fn now() -> Instant {
     CONTROLLED.get().map_or_else(Instant::now, ControlledClock::now)
 }
 
-/// Returns the cluster time in Unix milliseconds, for log entries. It lags the wall clock by the time spent paused.
+/// Returns this node's reading of log time. It lags the wall clock by the time spent paused.
 #[must_use]
-pub fn unix_ms() -> u64 {
-    setting().map_or_else(wall_ms, |setting| setting.time_at(wall_ms()))
+pub fn unix_ms() -> LogTime {
+    let wall_ms = wall_ms();
+    setting().map_or(wall_ms.as_log_time(), |setting| LogTime(setting.time_at(wall_ms.0)))
 }
 
 pub async fn sleep_until(deadline: Instant) {
@@ -147,11 +149,11 @@ impl ControlledClock {
         self.0.borrow().time_at(Instant::now())
     }
 
-    fn set(&self, setting: ClusterClock, wall_ms: u64) -> Result<(), ClockError> {
+    fn set(&self, setting: ClusterClock, wall_ms: WallTime) -> Result<(), ClockError> {
         if setting.speed_percent > SPEED_PERCENT_MAX {
             return Err(ClockError::TooFast(setting.speed_percent));
         }
-        let lease_ms = setting.until_ms.saturating_sub(wall_ms);
+        let lease_ms = WallTime(setting.until_ms) - wall_ms;
         if lease_ms > LEASE_MS_MAX || setting.since_ms > setting.until_ms {
             return Err(ClockError::OutOfRange);
         }
@@ -161,7 +163,7 @@ impl ControlledClock {
             }
             let real_start = Instant::now();
             // Start from the current cluster time, so that the clock does not jump.
-            let lease_end = real_start + Duration::from_millis(lease_ms);
+            let lease_end = real_start + Duration::from(lease_ms);
             *mapping = TimeMapping { setting, real_start, cluster_start: mapping.time_at(real_start), lease_end };
             true
         });
@@ -193,7 +195,7 @@ mod tests {
         for (speed_percent, real_ms) in [(200, 500), (50, 2_000), (10, 5_500), (0, 6_000)] {
             let clock = ControlledClock::new();
             let start = Instant::now();
-            let set = async { clock.set(at_speed(speed_percent), WALL_MS).unwrap() };
+            let set = async { clock.set(at_speed(speed_percent), WallTime(WALL_MS)).unwrap() };
             tokio::join!(clock.sleep_until(start + SECOND), set);
             assert_eq!(start.elapsed().as_millis(), real_ms, "at {speed_percent} %");
         }
@@ -203,8 +205,8 @@ mod tests {
     async fn a_setting_that_was_overtaken_changes_nothing() {
         let clock = ControlledClock::new();
         let start = clock.now();
-        clock.set(at_speed(50).continued(WALL_MS, 0), WALL_MS).unwrap();
-        clock.set(at_speed(50), WALL_MS).unwrap();
+        clock.set(at_speed(50).continued(WALL_MS, 0), WallTime(WALL_MS)).unwrap();
+        clock.set(at_speed(50), WallTime(WALL_MS)).unwrap();
         time::sleep(SECOND).await;
         assert_eq!(clock.now(), start);
     }
@@ -215,9 +217,9 @@ mod tests {
         for bad in
             [ClusterClock { until_ms: u64::MAX, ..at_speed(0) }, ClusterClock { since_ms: u64::MAX, ..at_speed(0) }]
         {
-            assert_eq!(clock.set(bad, WALL_MS), Err(ClockError::OutOfRange));
+            assert_eq!(clock.set(bad, WallTime(WALL_MS)), Err(ClockError::OutOfRange));
         }
-        assert_eq!(clock.set(at_speed(1_001), WALL_MS), Err(ClockError::TooFast(1_001)));
+        assert_eq!(clock.set(at_speed(1_001), WallTime(WALL_MS)), Err(ClockError::TooFast(1_001)));
         assert_eq!(set(at_speed(0)), Err(ClockError::NotAllowed));
     }
 }

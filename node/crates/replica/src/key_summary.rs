@@ -9,6 +9,7 @@ use raftdeck_shared::{
     plain::escaped,
     wire::{FindKeysRequest, KeyRow, KeysSummary, LeaseRow, LockRow, WatchRow},
 };
+use raftdeck_types::LogTime;
 
 /// Maximum number of rows in each list.
 const ROWS_MAX: usize = 100;
@@ -54,18 +55,16 @@ pub fn absent_values(keys: &Keys, search_from: Option<Bytes>) -> Vec<u64> {
 /// Summarises a key-value store. `watchers` is the node's total number of watchers, and `watched` has the spans of the
 /// first ones.
 #[must_use]
-pub fn summarize_keys(keys: &Keys, watched: &[Span], watchers: usize, now_ms: u64) -> KeysSummary {
+pub fn summarize_keys(keys: &Keys, watched: &[Span], watchers: usize, now: LogTime) -> KeysSummary {
     let lock_entries = lock_entries(keys);
     let locks_unknown = lock_entries.is_none();
     let lock_entries = lock_entries.unwrap_or_default();
-    let locks: Vec<_> = with_queue_positions(&lock_entries)
-        .take(ROWS_MAX)
-        .map(|(ahead, entry)| lock_row(entry, ahead, now_ms))
-        .collect();
+    let locks: Vec<_> =
+        with_queue_positions(&lock_entries).take(ROWS_MAX).map(|(ahead, entry)| lock_row(entry, ahead, now)).collect();
     let lock_keys: BTreeSet<_> = lock_entries.iter().map(|entry| &entry.key.key).collect();
     let others = keys.all().take(LOOKED_AT_MAX).flatten().filter(|key| !lock_keys.contains(&key.key));
     let others: Vec<_> = others.take(ROWS_MAX).map(key_row).collect();
-    let leases: Vec<_> = keys.lease_refs().take(ROWS_MAX).map(|lease| lease_row(lease, now_ms)).collect();
+    let leases: Vec<_> = keys.lease_refs().take(ROWS_MAX).map(|lease| lease_row(lease, now)).collect();
     let watches = watch_rows(watched);
     KeysSummary {
         revision: keys.revision(),
@@ -88,7 +87,7 @@ pub fn summarize_keys(keys: &Keys, watched: &[Span], watchers: usize, now_ms: u6
 /// Finds the locks, keys and leases that contain all search words. `more_locks` and `more_leases` include those not
 /// examined.
 #[must_use]
-pub fn find_keys(keys: &Keys, request: &FindKeysRequest, now_ms: u64) -> KeysSummary {
+pub fn find_keys(keys: &Keys, request: &FindKeysRequest, now: LogTime) -> KeysSummary {
     let words = Vec::from_iter(request.words.iter().map(|word| word.to_lowercase()));
     let has_words = |texts: &[&str]| {
         let text = texts.join(" ").to_lowercase();
@@ -102,7 +101,7 @@ pub fn find_keys(keys: &Keys, request: &FindKeysRequest, now_ms: u64) -> KeysSum
     let lock_entries = lock_entries.unwrap_or_default();
     let locks = with_queue_positions(&lock_entries).map(|(ahead, entry)| LockRow {
         whole_key: untruncated(&entry.key.key).unwrap_or_default(),
-        ..lock_row(entry, ahead, now_ms)
+        ..lock_row(entry, ahead, now)
     });
     let mut locks = locks.filter(|row| has_words(&[&row.lock, &row.client, &format!("{:x}", row.lease)]));
     found.locks = locks.by_ref().take(ROWS_MAX).collect();
@@ -111,7 +110,7 @@ pub fn find_keys(keys: &Keys, request: &FindKeysRequest, now_ms: u64) -> KeysSum
     let mut examined = 0;
     for lease in keys.lease_refs().take(LOOKED_AT_MAX) {
         examined += 1;
-        let row = lease_row(lease, now_ms);
+        let row = lease_row(lease, now);
         if has_words(&[&format!("{:x}", row.lease), &row.first_key]) {
             found.leases.push(row);
         }
@@ -180,14 +179,14 @@ fn lock_entries(keys: &Keys) -> Option<Vec<LockEntry<'_>>> {
     Some(lock_entries)
 }
 
-fn lock_row(LockEntry { lock, key, lease }: &LockEntry<'_>, ahead: usize, now_ms: u64) -> LockRow {
+fn lock_row(LockEntry { lock, key, lease }: &LockEntry<'_>, ahead: usize, now: LogTime) -> LockRow {
     LockRow {
         lock: excerpt(lock, KEY_BYTES_MAX),
         holds: ahead < lock_limit(&key.value),
         token: key.created,
         client: value_text(key),
         lease: lease.id.0,
-        left_s: left_s(*lease, now_ms),
+        left_s: left_s(*lease, now),
         whole_key: Bytes::new(),
     }
 }
@@ -214,19 +213,19 @@ fn value_text(key: &KeyValue) -> String {
     if key.is_absent() { format!("({} bytes)", key.absent_bytes) } else { value_excerpt(&key.value) }
 }
 
-fn lease_row(lease: LeaseRef<'_>, now_ms: u64) -> LeaseRow {
+fn lease_row(lease: LeaseRef<'_>, now: LogTime) -> LeaseRow {
     LeaseRow {
         lease: lease.id.0,
         ttl_s: lease.ttl_s,
-        left_s: left_s(lease, now_ms),
+        left_s: left_s(lease, now),
         key_count: lease.keys.len() as u64,
         first_key: lease.keys.first().map(|key| excerpt(key, KEY_BYTES_MAX)).unwrap_or_default(),
     }
 }
 
 /// Returns the seconds until a lease ends, rounded up, but no more than its time to live.
-fn left_s(lease: LeaseRef<'_>, now_ms: u64) -> u64 {
-    lease.ends_ms.saturating_sub(now_ms).div_ceil(1000).min(lease.ttl_s.unsigned_abs())
+fn left_s(lease: LeaseRef<'_>, now: LogTime) -> u64 {
+    (lease.ends_ms - now).0.div_ceil(1000).min(lease.ttl_s.unsigned_abs())
 }
 
 /// Returns one row for each watched range of keys, with its number of watchers.
@@ -264,7 +263,7 @@ mod tests {
     use super::*;
 
     fn put(keys: &mut Keys, key: &str, value: &str, lease: i64) {
-        let (at, lease) = (At { index: 1, now_ms: 0 }, LeaseId(lease));
+        let (at, lease) = (At { index: 1, now: LogTime::ZERO }, LeaseId(lease));
         keys.apply(&Op::Grant { lease, ttl_s: 10 }, at);
         let put = Put { key: key.to_owned().into(), value: value.to_owned().into(), lease, ..Put::default() };
         keys.apply(&Op::Do(Action::Put(put)), at).outcome.unwrap();
@@ -278,7 +277,7 @@ mod tests {
             put(&mut keys, &format!("two/{lease:x}"), &raftdeck_keys::lock_value("x", 2), lease);
         }
         put(&mut keys, "services/web", "", 0xa);
-        let summary = summarize_keys(&keys, &[], 0, 2_500);
+        let summary = summarize_keys(&keys, &[], 0, LogTime(2_500));
         let rows: Vec<_> = summary.locks.iter().map(|row| (row.lock.as_str(), row.token, row.holds)).collect();
         assert_eq!(rows[..3], [("one", 2, true), ("one", 4, false), ("one", 6, false)]);
         assert_eq!(rows[3..], [("two", 3, true), ("two", 5, true), ("two", 7, false)]);
@@ -297,8 +296,8 @@ mod tests {
         }
         // A key with another lease is no longer in the queue.
         put(&mut keys, "one/b", "", 0xa);
-        keys.apply(&Op::Revoke { lease: LeaseId(0xc) }, At { index: 1, now_ms: 0 });
-        let found = find_keys(&keys, &FindKeysRequest::default(), 0);
+        keys.apply(&Op::Revoke { lease: LeaseId(0xc) }, At { index: 1, now: LogTime::ZERO });
+        let found = find_keys(&keys, &FindKeysRequest::default(), LogTime::ZERO);
         assert!(!found.locks_unknown);
         assert_eq!(Vec::from_iter(found.locks.iter().map(|row| (row.lease, row.holds))), [(0xa, true)]);
     }
@@ -309,7 +308,7 @@ mod tests {
         for lease in 1..=5_001 {
             put(&mut keys, &format!("\x1b/{lease:x}"), &"v".repeat(99), lease);
         }
-        let summary = summarize_keys(&keys, &[Span::prefix("a/"), Span::prefix("a/")], 9, 0);
+        let summary = summarize_keys(&keys, &[Span::prefix("a/"), Span::prefix("a/")], 9, LogTime::ZERO);
         assert!(summary.locks_unknown && summary.locks.is_empty());
         assert_eq!((summary.more_keys, summary.more_leases, summary.more_watchers), (4_901, 4_901, 7));
         assert_eq!((summary.keys[0].key.as_str(), summary.keys[0].value.len()), (r"\u{1b}/1", VALUE_BYTES_MAX + 1));

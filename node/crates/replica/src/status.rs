@@ -6,6 +6,7 @@ use raftdeck_jobs::{HandlerStatistics, JobState, Jobs, Name, QueueCounts};
 use raftdeck_placement::{State, Table, report};
 use raftdeck_raft::{Condition, Index, NodeId, PeerView, Raft, RoleKind, Sending, Wait};
 use raftdeck_shared::wire::{self, Standing};
+use raftdeck_types::{LogTime, Millis};
 
 use crate::{
     codec::{membership, observation::role_to_wire},
@@ -76,7 +77,7 @@ pub fn group_status(replica: &Replica) -> wire::GroupStatus {
         generation: raft.origin().generation,
         second_copy: condition.waits_for() == Some(Wait::Operator),
         stalled_nodes: replica.progress().stalled_nodes().map(|node| node.0).collect(),
-        commit_stalled_ms: replica.progress().commit_stalled_ms().unwrap_or(0),
+        commit_stalled_ms: replica.progress().commit_stalled_ms().unwrap_or(Millis::ZERO).0,
         live_jobs: state.jobs.live_count() as u64,
         job_counts: JobState::ALL.map(|job_state| state.jobs.total_counts().get(job_state)).into(),
         settled_epoch: report.as_ref().map(|report| report.epoch.0),
@@ -110,7 +111,7 @@ pub fn snapshot_progress(view: &PeerView, bytes: u64) -> Option<wire::SnapshotPr
 pub fn replica_status(
     replica: &Replica,
     remembered: Index,
-    tick_ms: u64,
+    tick_ms: Millis,
     busiest: &mut BusiestQueues,
 ) -> wire::NodeStatus {
     let jobs = &replica.machine().service().jobs;
@@ -167,11 +168,11 @@ pub fn replica_status(
         generation: raft.origin().generation,
         second_copy: condition.waits_for() == Some(Wait::Operator),
         stalled_nodes: replica.progress().stalled_nodes().map(|node| node.0).collect(),
-        commit_stalled_ms: replica.progress().commit_stalled_ms().unwrap_or(0),
+        commit_stalled_ms: replica.progress().commit_stalled_ms().unwrap_or(Millis::ZERO).0,
         clock_ahead_ms: replica.clock_off_by_ms(),
-        heard_ms: raft.leaderless_ticks() * tick_ms,
-        election_left_ms: left * tick_ms,
-        election_timeout_ms: u64::from(timeout) * tick_ms,
+        heard_ms: (raft.leaderless_ticks() * tick_ms).0,
+        election_left_ms: (left * tick_ms).0,
+        election_timeout_ms: (u64::from(timeout) * tick_ms).0,
         peers,
         log_tail: log
             .range(tail_start, last)
@@ -198,12 +199,12 @@ pub fn queue(jobs: &Jobs, name: &str, counts: &QueueCounts) -> wire::QueueStatus
 }
 
 /// Adds recent job statistics to each queue. Only the leader does this, because one node is enough.
-pub fn add_statistics(queues: &mut [wire::QueueStatus], replica: &Replica, now_ms: u64) {
+pub fn add_statistics(queues: &mut [wire::QueueStatus], replica: &Replica, now: LogTime) {
     if replica.raft().role() != RoleKind::Leader {
         return;
     }
     for queue in queues {
-        let statistics = replica.machine().service().jobs.statistics(&queue.name, now_ms, HANDLERS_MAX);
+        let statistics = replica.machine().service().jobs.statistics(&queue.name, now, HANDLERS_MAX);
         queue.handlers = statistics.into_iter().map(statistics_to_wire).collect();
     }
 }
@@ -213,14 +214,14 @@ fn statistics_to_wire(statistics: HandlerStatistics) -> wire::HandlerFigures {
         statistics;
     wire::HandlerFigures {
         handler: handler.into(),
-        since_ms,
+        since_ms: since_ms.0,
         completed,
         failed,
-        wait_p50_ms: wait_ms[0],
-        wait_p99_ms: wait_ms[1],
-        run_p50_ms: run_ms[0],
-        run_p99_ms: run_ms[1],
-        waiting_since_ms,
+        wait_p50_ms: wait_ms[0].0,
+        wait_p99_ms: wait_ms[1].0,
+        run_p50_ms: run_ms[0].0,
+        run_p99_ms: run_ms[1].0,
+        waiting_since_ms: waiting_since_ms.map(u64::from),
     }
 }
 
@@ -254,6 +255,7 @@ pub fn awaited_voters(raft: &Raft) -> impl Iterator<Item = NodeId> {
 #[cfg(test)]
 mod tests {
     use raftdeck_jobs::{Command, Machine, NewJob, Op, Submit};
+    use raftdeck_types::Stamp;
 
     use super::*;
 
@@ -263,7 +265,7 @@ mod tests {
         let job = |queue: String| NewJob { queue: queue.into(), handler: "h".into(), ..NewJob::default() };
         let mut jobs: Vec<NewJob> = (0..5_000).map(|order| job(format!("order-{order:05}"))).collect();
         jobs.extend((0..3).map(|_| job("order-04500-busy".into())));
-        machine.apply(1, &Command::of(1, Op::Submit(Submit::of(jobs)), None));
+        machine.apply(1, &Command::of(Stamp(1), Op::Submit(Submit::of(jobs)), None));
         let mut busiest = BusiestQueues::default();
         for _ in 0..3 {
             assert_eq!(busiest.refresh(machine.service()).len(), QUEUES_MAX);

@@ -8,6 +8,7 @@ use raftdeck_replica::{
 };
 use raftdeck_scenario::messages::Traffic;
 use raftdeck_sim::{Cluster, ClusterEvent, Control, Options};
+use raftdeck_types::{Millis, ReplicaTime};
 
 const READS_MAX: usize = 3;
 
@@ -22,11 +23,11 @@ fn settle(replicas: &mut [Replica; 2], from: usize, effects: Effects) {
     let written = effects.write.map(|write| Input::Persisted(write.seq));
     for envelope in effects.send {
         let to = usize::try_from(envelope.to.0 - 1).unwrap();
-        let effects = replicas[to].handle(0, [Input::Message(envelope)]);
+        let effects = replicas[to].handle(ReplicaTime::ZERO, [Input::Message(envelope)]);
         settle(replicas, to, effects);
     }
     if let Some(written) = written {
-        let effects = replicas[from].handle(0, [written]);
+        let effects = replicas[from].handle(ReplicaTime::ZERO, [written]);
         settle(replicas, from, effects);
     }
 }
@@ -35,7 +36,7 @@ fn settle(replicas: &mut [Replica; 2], from: usize, effects: Effects) {
 fn with_leader() -> [Replica; 2] {
     let mut replicas = [replica(1), replica(2)];
     while replicas[0].raft().role() != RoleKind::Leader {
-        let effects = replicas[0].handle(0, [Input::Tick]);
+        let effects = replicas[0].handle(ReplicaTime::ZERO, [Input::Tick]);
         settle(&mut replicas, 0, effects);
     }
     replicas
@@ -48,12 +49,12 @@ fn a_transfer_that_ends_in_the_round_of_the_next_one_is_answered() {
     // From here on, the other replica gets and sends nothing.
     let election_ticks_min = 30;
     let leader = &mut replicas[0];
-    let mut answers = leader.handle(0, [Input::Transfer(Ticket(1), NodeId(2))]).answers;
+    let mut answers = leader.handle(ReplicaTime::ZERO, [Input::Transfer(Ticket(1), NodeId(2))]).answers;
     for _ in 1..election_ticks_min {
-        answers.extend(leader.handle(0, [Input::Tick]).answers);
+        answers.extend(leader.handle(ReplicaTime::ZERO, [Input::Tick]).answers);
     }
     assert_eq!(answers, [], "the transfer has not timed out yet");
-    let answers = leader.handle(0, [Input::Tick, Input::Transfer(Ticket(2), NodeId(2))]).answers;
+    let answers = leader.handle(ReplicaTime::ZERO, [Input::Tick, Input::Transfer(Ticket(2), NodeId(2))]).answers;
     let answer_to = |ticket| answers.iter().find(|(t, _)| *t == Ticket(ticket)).map(|(_, answer)| answer);
     assert!(matches!(answer_to(1), Some(Err(Refused::NotNow(_)))), "the first: {answers:?}");
     assert!(matches!(answer_to(2), Some(Err(Refused::AskAgain(_)))), "the second: {answers:?}");
@@ -67,7 +68,7 @@ fn a_read_above_the_limit_is_refused() {
     let mut replicas = with_leader();
     let mut ask = |tickets: std::ops::RangeInclusive<u64>| {
         let reads: Vec<Input> = tickets.map(|ticket| Input::Read(Ticket(ticket))).collect();
-        replicas[0].handle(0, reads)
+        replicas[0].handle(ReplicaTime::ZERO, reads)
     };
     let first = ask(1..=4);
     assert_eq!(first.answers, [(Ticket(4), Err(Refused::AskAgain(format!("more than {READS_MAX} reads wait"))))]);
@@ -75,13 +76,17 @@ fn a_read_above_the_limit_is_refused() {
     assert!(matches!(above_limit.answers[..], [(Ticket(5), Err(Refused::AskAgain(_)))]), "{:?}", above_limit.answers);
     let mut answered = Vec::new();
     for envelope in first.send {
-        let effects = replicas[1].handle(0, [Input::Message(envelope)]);
+        let effects = replicas[1].handle(ReplicaTime::ZERO, [Input::Message(envelope)]);
         let replies = effects.send.into_iter().map(Input::Message);
-        answered.extend(replicas[0].handle(0, replies.collect::<Vec<_>>()).answers);
+        answered.extend(replicas[0].handle(ReplicaTime::ZERO, replies.collect::<Vec<_>>()).answers);
     }
     assert_eq!(answered.iter().map(|(ticket, _)| ticket.0).collect::<Vec<_>>(), [1, 2, 3]);
     assert!(answered.iter().all(|(_, answer)| answer.is_ok()), "{answered:?}");
-    assert_eq!(replicas[0].handle(0, [Input::Read(Ticket(6))]).answers, [], "there is room for another read");
+    assert_eq!(
+        replicas[0].handle(ReplicaTime::ZERO, [Input::Read(Ticket(6))]).answers,
+        [],
+        "there is room for another read"
+    );
 }
 
 /// The console uses this value to show how long there has been no leader.
@@ -90,8 +95,8 @@ fn a_follower_reports_the_time_since_the_last_sign_of_its_leader() {
     let [_, mut follower] = with_leader();
     let mut ticks = |inputs: &[Input]| {
         let inputs = inputs.iter().cloned().chain([Input::Tick, Input::Tick]);
-        let _ = follower.handle(0, inputs);
-        replica_status(&follower, Index(0), 10, &mut BusiestQueues::default()).heard_ms
+        let _ = follower.handle(ReplicaTime::ZERO, inputs);
+        replica_status(&follower, Index(0), Millis(10), &mut BusiestQueues::default()).heard_ms
     };
     let (first, second) = (ticks(&[]), ticks(&[]));
     assert_eq!(second - first, 20, "the follower hears nothing");

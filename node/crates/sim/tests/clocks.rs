@@ -8,6 +8,7 @@ use raftdeck_raft::NodeId;
 use raftdeck_replica::group::{self, Machine, Refused};
 use raftdeck_sim::{Cluster, ClusterEvent, Control, Options};
 use raftdeck_state_machine::LogFormat;
+use raftdeck_types::Millis;
 
 const DAYS_MS: i64 = 2 * 86_400_000;
 const LASTS_MS: u64 = 10_000;
@@ -29,18 +30,18 @@ impl Busy {
         cluster.run_for(1_000_000).unwrap();
         let (leader, began_us) = (cluster.leader().unwrap(), cluster.now_us());
         let session = SessionId(cluster.committed().0 + 1);
-        let jobs = vec![job(), NewJob { timeout_ms: Some(LASTS_MS), ..job() }, delayed()];
+        let jobs = vec![job(), NewJob { timeout_ms: Some(Millis(LASTS_MS)), ..job() }, delayed()];
         let handlers = vec!["echo".into()];
         let claim = Claim {
             worker: "w".into(),
             queues: Vec::new(),
             handlers,
             max_jobs: 1,
-            lease_ms: LASTS_MS,
+            lease_ms: Millis(LASTS_MS),
             round_robin: false,
         };
         let register = Register { worker: "w".into(), handlers: claim.handlers.clone(), ..Register::default() };
-        let (short, long) = (Op::Claim(claim.clone()), Op::Claim(Claim { lease_ms: 60_000, ..claim }));
+        let (short, long) = (Op::Claim(claim.clone()), Op::Claim(Claim { lease_ms: Millis(60_000), ..claim }));
         for op in [Op::OPEN_SESSION, Op::Submit(Submit::of(jobs)), short, long, Op::Register(register)] {
             cluster.request(leader, op).unwrap();
             cluster.run_for(5_000).unwrap();
@@ -79,8 +80,8 @@ impl Busy {
         let (machine, jobs) = (self.machine(), &self.machine().service().jobs);
         assert!(machine.is_new_call(SessionCall { seq: 2, ..call }), "the session has expired");
         assert_eq!((jobs.workers().count(), jobs.live_count()), (1, 3), "the worker and the idempotency key stay");
-        let shown_ms = jobs.with_log_times(&jobs.job(LEASED).unwrap()).lease.unwrap().deadline_ms;
-        assert!((1..LASTS_MS).contains(&(shown_ms - machine.now_ms())), "clients see a deadline in log time");
+        let shown_ms = machine.skipped().unwrap().to_log(jobs.job(LEASED).unwrap().lease.as_ref().unwrap().deadline_ms);
+        assert!((1..LASTS_MS).contains(&(shown_ms - machine.now()).0), "clients see a deadline in log time");
         self.cluster.run_for(4_000_000).unwrap();
         assert_eq!(self.lasts(), [false; 3]);
     }
@@ -91,7 +92,7 @@ fn job() -> NewJob {
 }
 
 fn delayed() -> NewJob {
-    NewJob { delay_ms: 3_600_000, idempotency_key: Some("once".into()), ..job() }
+    NewJob { delay_ms: Millis(3_600_000), idempotency_key: Some("once".into()), ..job() }
 }
 
 #[test]
@@ -167,21 +168,21 @@ fn leading(cluster: &Cluster) -> &Machine {
 fn check_corrected(cluster: &Cluster, false_ms: u64) {
     let jobs = &leading(cluster).service().jobs;
     let [rewind] = Vec::from_iter(jobs.rewinds())[..] else { panic!("expected one step back") };
-    assert!(rewind.by_ms.abs_diff(DAYS_MS.cast_unsigned()) < 10_000, "{rewind:?}");
+    assert!(rewind.by_ms.0.abs_diff(DAYS_MS.cast_unsigned()) < 10_000, "{rewind:?}");
     let job = jobs.job(JobId(1)).unwrap();
-    assert_eq!((job.state, job.run_at_ms), (JobState::Scheduled, false_ms - rewind.by_ms + delayed().delay_ms));
+    assert_eq!((job.state, job.run_at_ms.0), (JobState::Scheduled, false_ms - rewind.by_ms.0 + delayed().delay_ms.0));
 }
 
 #[test]
 fn log_time_goes_back_once_whenever_the_leader_crashes() {
     for crash_after_ms in (1_480..1_600).step_by(8).chain([0, 2_000]) {
         let mut cluster = cluster_in_the_future();
-        let false_ms = leading(&cluster).now_ms();
+        let false_ms = leading(&cluster).now();
         cluster.correct_clocks();
         cluster.run_for(crash_after_ms * 1000).unwrap();
         cluster.crash(cluster.leader().unwrap());
         cluster.run_for(4_000_000).unwrap();
-        check_corrected(&cluster, false_ms);
+        check_corrected(&cluster, false_ms.0);
     }
 }
 
@@ -192,7 +193,7 @@ fn a_minority_of_the_clocks_does_not_set_log_time_back() {
     cluster.crash(NodeId(leader.0 % 3 + 1));
     cluster.set_clock(leader, 100, 0);
     cluster.run_for(15_000_000).unwrap();
-    assert_eq!(leading(&cluster).stamp_offset_ms(), 0);
+    assert_eq!(leading(&cluster).stamp_offset_ms(), Millis::ZERO);
 }
 
 #[test]

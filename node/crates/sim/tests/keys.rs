@@ -6,6 +6,7 @@ use raftdeck_keys::{Action, AuthChange, Op, Put, Txn};
 use raftdeck_raft::{Config, GroupId, Membership, NodeId, Restart, RoleKind, StorageId};
 use raftdeck_replica::group::{Input, LogCompaction, Machine, Replica, Ticket};
 use raftdeck_sim::{SwarmOptions, run_seed};
+use raftdeck_types::ReplicaTime;
 use serde::de::{DeserializeOwned, IntoDeserializer as _, value::Error};
 
 /// The variants of an enum, as the simulator counts them. Serde lists them when it meets an unknown one.
@@ -42,19 +43,22 @@ fn a_replica_applies_about_one_piece_in_a_call() {
     let mut replica =
         Replica::new(GroupId::FIRST, config, Restart::default(), Machine::new(), LogCompaction::default());
     while replica.raft().role() != RoleKind::Leader {
-        let written = replica.handle(0, [Input::Tick]).write;
-        let _ = replica.handle(0, written.map(|write| Input::Persisted(write.seq)));
+        let written = replica.handle(ReplicaTime::ZERO, [Input::Tick]).write;
+        let _ = replica.handle(ReplicaTime::ZERO, written.map(|write| Input::Persisted(write.seq)));
     }
     // Each request gets an entry of its own, and all are committed together.
     let (mut written, requests) = (None, 100);
     for request in 0..requests {
         let put = |key| Action::Put(Put { key: format!("{request}/{key}").into(), ..Put::default() });
         let op = Op::Do(Action::Txn(Txn { success: (0..125).map(put).collect(), ..Txn::default() }));
-        written = replica.handle(0, [Input::Request(Ticket(request), raftdeck_state_machine::Call::of(op))]).write;
+        written = replica
+            .handle(ReplicaTime::ZERO, [Input::Request(Ticket(request), raftdeck_state_machine::Call::of(op))])
+            .write;
     }
-    let mut replies = vec![replica.handle(0, written.map(|write| Input::Persisted(write.seq))).replies.len()];
+    let mut replies =
+        vec![replica.handle(ReplicaTime::ZERO, written.map(|write| Input::Persisted(write.seq))).replies.len()];
     while replica.has_unapplied() {
-        replies.push(replica.handle(0, []).replies.len());
+        replies.push(replica.handle(ReplicaTime::ZERO, []).replies.len());
     }
     assert!(replies.iter().all(|count| *count <= 20), "expected at most 2,500 puts in a call: {replies:?}");
     assert_eq!(replies.iter().sum::<usize>() as u64, requests);

@@ -6,6 +6,7 @@ use raftdeck_jobs::{Claim, JobState, NewJob, Op, Reply, SessionCall, SessionRefu
 use raftdeck_raft::NodeId;
 use raftdeck_replica::group::{Applied, Ticket};
 use raftdeck_sim::{Cluster, ClusterEvent, NetworkConditions, Options};
+use raftdeck_types::Millis;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IteratorRandom as _};
 
 const CLIENTS: usize = 3;
@@ -76,7 +77,7 @@ impl Bench {
                 queues: vec![],
                 handlers,
                 max_jobs: 1,
-                lease_ms: 3_600_000,
+                lease_ms: Millis(3_600_000),
                 round_robin: false,
             })
         };
@@ -211,7 +212,7 @@ fn claim(handlers: &[&str]) -> Op {
         queues: vec![],
         handlers,
         max_jobs: 1,
-        lease_ms: 3_600_000,
+        lease_ms: Millis(3_600_000),
         round_robin: false,
     })
 }

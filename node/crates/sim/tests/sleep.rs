@@ -6,6 +6,7 @@ use raftdeck_raft::NodeId;
 use raftdeck_replica::scheduler::Pacing;
 use raftdeck_shared::cluster::Timing;
 use raftdeck_sim::{Cluster, ClusterEvent, Options};
+use raftdeck_types::Millis;
 
 const TICK_MS: u64 = 10;
 
@@ -41,7 +42,14 @@ fn assert_on_time(took_ms: u64, due_ms: u64) {
 
 fn claim(lease_ms: u64) -> Op {
     let handlers = vec!["echo".into()];
-    Op::Claim(Claim { worker: "w".into(), queues: Vec::new(), handlers, max_jobs: 1, lease_ms, round_robin: false })
+    Op::Claim(Claim {
+        worker: "w".into(),
+        queues: Vec::new(),
+        handlers,
+        max_jobs: 1,
+        lease_ms: Millis(lease_ms),
+        round_robin: false,
+    })
 }
 
 fn is_first_job(cluster: &Cluster, node: NodeId, state: JobState) -> bool {
@@ -51,7 +59,7 @@ fn is_first_job(cluster: &Cluster, node: NodeId, state: JobState) -> bool {
 #[test]
 fn a_delay_and_a_lease_end_on_time() {
     let (mut cluster, leader) = cluster(rare_heartbeats());
-    let job = NewJob { handler: "echo".into(), delay_ms: 730, ..NewJob::default() };
+    let job = NewJob { handler: "echo".into(), delay_ms: Millis(730), ..NewJob::default() };
     cluster.request(leader, Op::Submit(Submit::of(vec![job]))).unwrap();
     assert_on_time(ms_until(&mut cluster, |cluster| is_first_job(cluster, leader, JobState::Available)), 730);
 

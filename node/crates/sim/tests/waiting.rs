@@ -7,6 +7,7 @@ use raftdeck_jobs::{
 use raftdeck_raft::{Entry, EntryKind, Index, NodeId};
 use raftdeck_replica::group::{Command, Event, Refused, Ticket};
 use raftdeck_sim::{Cluster, ClusterEvent, Options};
+use raftdeck_types::Millis;
 
 /// The longest wait of a claim, in ticks of 10 ms.
 const LONG: u64 = 500;
@@ -26,7 +27,7 @@ fn claim(max_jobs: u32) -> Op {
         queues: Vec::new(),
         handlers,
         max_jobs,
-        lease_ms: 10_000,
+        lease_ms: Millis(10_000),
         round_robin: false,
     })
 }
@@ -126,8 +127,14 @@ fn claims_with_many_long_names_are_split_into_several_entries() {
     handlers.push("echo".into());
     let mut queues: Vec<Name> = (1..NAMES_MAX).map(|n| name("q", n)).collect();
     queues.push("default".into());
-    let claim =
-        Op::Claim(Claim { worker: name("w", 0), queues, handlers, max_jobs: 1, lease_ms: 10_000, round_robin: false });
+    let claim = Op::Claim(Claim {
+        worker: name("w", 0),
+        queues,
+        handlers,
+        max_jobs: 1,
+        lease_ms: Millis(10_000),
+        round_robin: false,
+    });
     claim.validate().unwrap();
     for _ in 0..300 {
         cluster.wait(leader, claim.clone(), None, LONG).unwrap();
@@ -231,7 +238,7 @@ fn a_claim_overtaken_by_a_pause_keeps_waiting() {
 #[test]
 fn a_waiting_claim_gets_a_retried_job() {
     let (mut cluster, leader) = cluster();
-    let job = NewJob { handler: "echo".into(), delay_ms: 3_600_000, ..NewJob::default() };
+    let job = NewJob { handler: "echo".into(), delay_ms: Millis(3_600_000), ..NewJob::default() };
     let made = cluster.request(leader, Op::Submit(Submit::of(vec![job]))).unwrap();
     let ticket = cluster.wait(leader, claim(1), None, LONG).unwrap();
     cluster.run_for(100_000).unwrap();

@@ -14,6 +14,7 @@
 use std::{fmt, sync::Arc};
 
 use bytes::Bytes;
+use raftdeck_types::{Millis, Stamp};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::{DecodeError, LogFormat, SessionCall, SessionId, SessionOwner, codec};
@@ -55,7 +56,7 @@ pub trait Operation: Clone + PartialEq + fmt::Debug + Send + 'static {
 
     /// If this operation sets log time back, returns the new [stamp offset](crate::Machine::stamp_offset_ms). The
     /// machine applies it before any call of the entry.
-    fn raises_stamp_offset(&self) -> Option<u64> {
+    fn raises_stamp_offset(&self) -> Option<Millis> {
         None
     }
 
@@ -88,11 +89,11 @@ pub trait Operation: Clone + PartialEq + fmt::Debug + Send + 'static {
 pub struct Command<O: Operation> {
     /// The leader's log time when it created the entry, in Unix milliseconds, plus the
     /// [stamp offset](crate::Machine::stamp_offset_ms). A machine goes by the highest stamp so far.
-    pub stamp_ms: u64,
+    pub stamp_ms: Stamp,
     /// The time that is known to have passed since the previous command. The leader sets this if the two timestamps may
     /// be further apart than that, such as after a clock jump. The excess is [`Skipped`](crate::Skipped), and does not
     /// count against leases.
-    pub elapsed_ms: Option<u64>,
+    pub elapsed_ms: Option<Millis>,
     /// The calls to apply, in order.
     pub calls: Vec<Call<O>>,
 }
@@ -162,11 +163,11 @@ impl<'de, O: Operation> Deserialize<'de> for Call<O> {
 
 impl<O: Operation> Command<O> {
     /// Creates a command with a single call.
-    pub fn of(stamp_ms: u64, op: impl Into<O>, session: Option<SessionCall>) -> Self {
+    pub fn of(stamp_ms: Stamp, op: impl Into<O>, session: Option<SessionCall>) -> Self {
         Self::of_call(stamp_ms, Call::of(op).in_session(session))
     }
 
-    pub fn of_call(stamp_ms: u64, call: Call<O>) -> Self {
+    pub fn of_call(stamp_ms: Stamp, call: Call<O>) -> Self {
         Self { stamp_ms, elapsed_ms: None, calls: vec![call] }
     }
 

@@ -5,6 +5,7 @@
 //! multiple of its first entry's timestamp. That timestamp is in the log, so even replicas that were restored
 //! separately agree on it.
 
+use raftdeck_types::LogTime;
 use serde::{Deserialize, Serialize};
 
 use crate::Table;
@@ -43,8 +44,8 @@ pub struct EpochStart {
 }
 
 impl EpochStart {
-    pub(crate) fn at(unix_ms: u64, skipped: u64) -> EpochStart {
-        EpochStart { first: unix_ms.saturating_mul(NUMBERS_PER_MS).min(FIRST_NUMBER_MAX), skipped }
+    pub(crate) fn at(unix_ms: LogTime, skipped: u64) -> EpochStart {
+        EpochStart { first: unix_ms.0.saturating_mul(NUMBERS_PER_MS).min(FIRST_NUMBER_MAX), skipped }
     }
 
     /// Returns how far to advance `counter` to reach the epoch's first number. If the counter is already there or

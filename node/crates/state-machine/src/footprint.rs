@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use compact_str::CompactString;
-use raftdeck_types::JobId;
+use raftdeck_types::{ForwardTime, JobId, LogTime, Millis, SteadyTime};
 
 /// A value that can report its heap usage.
 pub trait Footprint {
@@ -110,4 +110,4 @@ impl<A: Footprint, B: Footprint, C: Footprint> Footprint for (A, B, C) {
     }
 }
 
-crate::footprint!(flat: (), u32, u64, usize, JobId);
+crate::footprint!(flat: (), u32, u64, usize, JobId, Millis, LogTime, SteadyTime, ForwardTime);

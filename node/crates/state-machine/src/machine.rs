@@ -6,6 +6,7 @@
 use std::fmt;
 
 use bytes::Bytes;
+use raftdeck_types::{LogTime, Millis, Stamp, SteadyTime};
 
 use crate::{
     At, Call, Command, DecodeError, Feature, Footprint as _, LastCall, LogFormat, Meta as _, Operation as _, Persisted,
@@ -22,7 +23,7 @@ use crate::{
 pub struct Machine<S: Service> {
     applied: u64,
     /// The log time: the highest stamp applied so far, minus the stamp offset.
-    now_ms: u64,
+    now: LogTime,
     skipped: Tracked<SkippedTable>,
     format: Tracked<FormatTable>,
     epoch: Tracked<Epoch>,
@@ -90,11 +91,11 @@ impl<S: Service> Machine<S> {
         self.set_time(command);
         // A pending epoch starts with the first timestamped entry. Entries made by a restore or recovery have none.
         if let Some(skipped) = self.epoch().pending_indexes
-            && command.stamp_ms > 0
+            && command.stamp_ms > Stamp::ZERO
         {
-            self.begin_epoch(EpochStart::at(self.now_ms, skipped));
+            self.begin_epoch(EpochStart::at(self.now, skipped));
         }
-        let at = At { index, now_ms: self.now_ms };
+        let at = At { index, now: self.now };
         let mut events = Vec::new();
         let run = |request: &Call<S::Op>| match request.session {
             None => Answer { index, reply: self.run(request, at, &mut events) },
@@ -155,47 +156,47 @@ impl<S: Service> Machine<S> {
 
     /// Moves log time to that of a command, and tells the service if it has gone back.
     fn set_time(&mut self, command: &Command<S::Op>) {
-        let log_ms = command.stamp_ms.saturating_sub(self.stamp_offset_ms());
+        let log_ms = command.stamp_ms.to_log(self.stamp_offset_ms());
         let offset_ms = command.calls.iter().find_map(|call| call.op.raises_stamp_offset());
         let skipped_before = self.skipped().unwrap_or_default();
         if let Some(elapsed_ms) = command.elapsed_ms {
             self.skip_time(log_ms, elapsed_ms);
         }
-        self.now_ms = self.now_ms.max(log_ms);
+        self.now = self.now.max(log_ms);
         if let Some(offset_ms) = offset_ms {
             self.raise_stamp_offset(offset_ms);
         }
         // If the log was idle while the clocks were ahead, this entry has both jumps. Only their sum matters.
         let skipped = self.skipped().unwrap_or_default();
         let by_ms = skipped_before.ahead_of(skipped);
-        if by_ms > 0 {
-            self.service.rewind(Rewind { index: self.applied, to_ms: self.now_ms, by_ms, skipped });
+        if by_ms > Millis::ZERO {
+            self.service.rewind(Rewind { index: self.applied, to_ms: self.now, by_ms, skipped });
         } else if skipped != skipped_before {
             self.service.jump(self.applied, skipped.ahead_of(skipped_before));
         }
     }
 
     /// Records any advance of log time beyond `elapsed_ms` as skipped time.
-    fn skip_time(&mut self, log_ms: u64, elapsed_ms: u64) {
+    fn skip_time(&mut self, log_ms: LogTime, elapsed_ms: Millis) {
         // Nothing can be running before the first timestamp, so there is nothing to skip.
-        let step_ms = if self.now_ms == 0 { 0 } else { log_ms.saturating_sub(self.now_ms) };
-        let forwards_ms = self.skipped.get(&ROW).copied().unwrap_or(0);
-        self.skipped.insert(ROW, forwards_ms.saturating_add(step_ms.saturating_sub(elapsed_ms)));
+        let step_ms = if self.now == LogTime::ZERO { Millis::ZERO } else { log_ms - self.now };
+        let forwards_ms = self.skipped.get(&ROW).copied().unwrap_or(Millis::ZERO);
+        self.skipped.insert(ROW, forwards_ms + step_ms - elapsed_ms);
         self.service.set_format(self.format());
         self.service.set_skipped(self.skipped().unwrap_or_default());
     }
 
     /// Raises the stamp offset, which sets log time back by as much. A lower offset comes from an outdated entry.
-    fn raise_stamp_offset(&mut self, offset_ms: u64) {
-        let by_ms = offset_ms.saturating_sub(self.stamp_offset_ms()).min(self.now_ms);
-        self.now_ms -= by_ms;
+    fn raise_stamp_offset(&mut self, offset_ms: Millis) {
+        let by_ms = (offset_ms - self.stamp_offset_ms()).min(self.now - LogTime::ZERO);
+        self.now -= by_ms;
         self.skipped.insert(OFFSET_ROW, self.stamp_offset_ms() + by_ms);
         self.service.set_skipped(self.skipped().unwrap_or_default());
     }
 
     /// Returns the steady time: the log time without clock jumps (see `skipped`).
-    fn steady_ms(&self) -> u64 {
-        self.skipped().unwrap_or_default().to_steady(self.now_ms)
+    fn steady_ms(&self) -> SteadyTime {
+        self.skipped().unwrap_or_default().to_steady(self.now)
     }
 
     fn advance(&mut self, index: u64) {
@@ -281,7 +282,7 @@ impl<S: Service> Machine<S> {
 
     /// Like [`Service::overhead_bytes`], but including the machine's own tables.
     pub fn overhead_bytes(&self) -> u64 {
-        let Self { applied: _, now_ms: _, skipped, format, epoch, sessions, service } = self;
+        let Self { applied: _, now: _, skipped, format, epoch, sessions, service } = self;
         skipped.heap_bytes()
             + format.heap_bytes()
             + epoch.heap_bytes()
@@ -300,24 +301,24 @@ impl<S: Service> Machine<S> {
     }
 
     /// Returns the log time.
-    pub fn now_ms(&self) -> u64 {
-        self.now_ms
+    pub fn now(&self) -> LogTime {
+        self.now
     }
 
     /// Returns the skipped time, or `None` if no command has had [`Command::elapsed_ms`] yet.
     pub fn skipped(&self) -> Option<Skipped> {
         let forwards = Skipped::default().plus(*self.skipped.get(&ROW)?);
-        Some(Skipped(forwards.0.saturating_sub_unsigned(self.stamp_offset_ms())))
+        Some(Skipped(forwards.0.saturating_sub_unsigned(self.stamp_offset_ms().0)))
     }
 
     /// Returns by how much the stamps of entries are ahead of log time: the sum of all steps back.
-    pub fn stamp_offset_ms(&self) -> u64 {
-        self.skipped.get(&OFFSET_ROW).copied().unwrap_or(0)
+    pub fn stamp_offset_ms(&self) -> Millis {
+        self.skipped.get(&OFFSET_ROW).copied().unwrap_or(Millis::ZERO)
     }
 
     /// Returns the highest stamp applied so far.
-    pub fn stamp_ms(&self) -> u64 {
-        self.now_ms.saturating_add(self.stamp_offset_ms())
+    pub fn stamp_ms(&self) -> Stamp {
+        self.now.to_stamp(self.stamp_offset_ms())
     }
 
     /// Returns the log format as of the last applied entry.
@@ -351,22 +352,22 @@ impl<S: Service> Machine<S> {
     }
 
     /// Returns how long a session had been idle as of the last entry.
-    pub fn idle_ms(&self, session: SessionId) -> Option<u64> {
-        Some(self.steady_ms().saturating_sub(self.sessions.table.get(&session)?.active_ms))
+    pub fn idle_ms(&self, session: SessionId) -> Option<Millis> {
+        Some(self.steady_ms() - self.sessions.table.get(&session)?.active_ms)
     }
 
     /// Returns a hash of all state that replicas must agree on.
     pub fn state_hash(&self) -> u64 {
         let machine_digest =
             self.sessions.table.digest().wrapping_add(self.skipped.digest()).wrapping_add(self.epoch.digest());
-        self.service.state_hash(self.now_ms, machine_digest)
+        self.service.state_hash(self.now, machine_digest)
     }
 
     /// Takes the changes since the last call, to be written to the state database.
     pub fn take_changes(&mut self) -> Changes<S> {
         let records = self.service.take_records();
         let tables = self.tables().into_iter().map(Persisted::take_changes).filter(|table| !table.is_empty()).collect();
-        Changes { applied: self.applied, meta: self.service.meta(self.now_ms, self.state_hash()), tables, records }
+        Changes { applied: self.applied, meta: self.service.meta(self.now, self.state_hash()), tables, records }
     }
 
     /// Records that these changes are durable.
@@ -429,7 +430,7 @@ impl<S: Service> Machine<S> {
         complete: impl FnOnce(&mut S) -> Result<(), S::RestoreError>,
     ) -> Result<Self, RestoreError<S::RestoreError>> {
         self.applied = applied;
-        self.now_ms = meta.now_ms();
+        self.now = meta.now();
         self.service.set_format(self.format());
         self.service.set_token_offset(self.epoch().token_offset);
         if let Some(skipped) = self.skipped() {
@@ -463,7 +464,7 @@ impl<S: Service> Machine<S> {
         meta: &S::Meta,
         complete: impl FnOnce(&mut S) -> Result<(), S::RestoreError>,
     ) -> Result<(), RestoreError<S::RestoreError>> {
-        self.now_ms = meta.now_ms();
+        self.now = meta.now();
         complete(&mut self.service).map_err(RestoreError::Service)?;
         self.compare_hash(meta)
     }

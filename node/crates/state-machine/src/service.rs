@@ -3,6 +3,7 @@
 use std::{error::Error, fmt};
 
 use bytes::Bytes;
+use raftdeck_types::{LogTime, Millis};
 use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{
@@ -34,7 +35,7 @@ pub trait Service: Clone + fmt::Debug + Default + Send + 'static {
     fn apply(&mut self, call: &Call<Self::Op>, at: At, events: &mut Vec<Self::Event>) -> Self::Reply;
 
     /// Returns the earliest time at which [`Operation::TICK`] would change something. May be in the past.
-    fn next_due_ms(&self) -> Option<u64>;
+    fn next_due_ms(&self) -> Option<LogTime>;
 
     /// Returns a counter that increases by one for every few milliseconds of work in [`Service::apply`]. Whenever it
     /// has increased, the replica handles its other inputs before applying the next entry. The counter is not
@@ -82,7 +83,7 @@ pub trait Service: Clone + fmt::Debug + Default + Send + 'static {
     fn load_values(&mut self, _values: &[(u64, Bytes)], _warm_bytes: u64) {}
 
     /// Returns the values to persist outside of the tables, including the given log time and state hash.
-    fn meta(&self, now_ms: u64, state_hash: u64) -> Self::Meta;
+    fn meta(&self, now: LogTime, state_hash: u64) -> Self::Meta;
 
     /// Finishes restoring a service whose tables have been loaded.
     fn restore(&mut self, meta: &Self::Meta, records: Self::Records) -> Result<(), Self::RestoreError>;
@@ -101,7 +102,7 @@ pub trait Service: Clone + fmt::Debug + Default + Send + 'static {
     fn rewind(&mut self, _rewind: Rewind) {}
 
     /// Called when log time has jumped forwards at the entry `index`, beyond the time that is known to have passed.
-    fn jump(&mut self, _index: u64, _by_ms: u64) {}
+    fn jump(&mut self, _index: u64, _by_ms: Millis) {}
 
     /// Called when the log format is raised, and during a restore.
     fn set_format(&mut self, _format: LogFormat) {}
@@ -122,7 +123,7 @@ pub trait Service: Clone + fmt::Debug + Default + Send + 'static {
     fn set_token_offset(&mut self, _offset: u64) {}
 
     /// Returns a hash of all state that replicas must agree on, mixing in the machine's own digest.
-    fn state_hash(&self, now_ms: u64, sessions_digest: u64) -> u64;
+    fn state_hash(&self, now: LogTime, sessions_digest: u64) -> u64;
 }
 
 /// The log entry that is being applied.
@@ -130,7 +131,7 @@ pub trait Service: Clone + fmt::Debug + Default + Send + 'static {
 pub struct At {
     pub index: u64,
     /// The log time. It only decreases with a [`Rewind`].
-    pub now_ms: u64,
+    pub now: LogTime,
 }
 
 /// A reply that comes from the machine instead of the service.
@@ -143,7 +144,7 @@ pub enum SessionReply {
 /// The persisted values of a machine that are not part of any table.
 pub trait Meta: Clone + PartialEq + fmt::Debug + Send + Serialize + DeserializeOwned + 'static {
     /// Returns the log time.
-    fn now_ms(&self) -> u64;
+    fn now(&self) -> LogTime;
 
     /// Returns the state hash that a restored machine must have.
     fn state_hash(&self) -> u64;

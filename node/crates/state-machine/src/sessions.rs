@@ -23,6 +23,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use raftdeck_types::{Millis, SteadyTime};
 use serde::{Deserialize, Serialize};
 
 use crate::{Key, KeyKind, Table, TableKey, Tracked, digest, footprint};
@@ -30,7 +31,7 @@ use crate::{Key, KeyKind, Table, TableKey, Tracked, digest, footprint};
 /// Maximum number of sessions. Beyond this, the least recently used session expires.
 pub const SESSIONS_MAX: usize = 100_000;
 /// How long a session may be idle.
-pub const SESSION_TTL_MS: u64 = 60 * 60 * 1000;
+pub const SESSION_TTL_MS: Millis = Millis(60 * 60 * 1000);
 /// Maximum total size of the stored answers. Beyond this, the sessions of the owner with the most bytes expire first.
 pub const SESSION_BYTES_MAX: usize = 64 << 20;
 
@@ -93,7 +94,7 @@ pub struct SessionCall {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SessionEntry {
     /// When the session was opened or last used, in steady time.
-    pub active_ms: u64,
+    pub active_ms: SteadyTime,
     pub last: Option<LastCall>,
 }
 
@@ -126,7 +127,7 @@ pub enum SessionRefusal {
 #[derive(Clone, Copy, Debug)]
 pub struct SessionLimits {
     pub sessions_max: usize,
-    pub ttl_ms: u64,
+    pub ttl_ms: Millis,
     pub bytes_max: usize,
 }
 
@@ -155,7 +156,7 @@ pub(crate) struct Sessions {
     pub(crate) table: Tracked<SessionTable>,
     limits: SessionLimits,
     /// The sessions, ordered by time of last use and then by id.
-    by_age: BTreeSet<(u64, SessionId)>,
+    by_age: BTreeSet<(SteadyTime, SessionId)>,
     /// The total size of all stored answers.
     reply_bytes: usize,
     reply_bytes_by_owner: BTreeMap<SessionOwner, usize>,
@@ -185,14 +186,14 @@ impl Sessions {
         self.reply_bytes = self.reply_bytes_by_owner.values().sum();
     }
 
-    pub(crate) fn open(&mut self, session: SessionId, now_ms: u64) {
-        self.expire_idle(now_ms);
+    pub(crate) fn open(&mut self, session: SessionId, now: SteadyTime) {
+        self.expire_idle(now);
         if session.owner() != SessionOwner::NONE {
             self.enforce_owner_limit(session.owner());
         }
-        self.by_age.insert((now_ms, session));
+        self.by_age.insert((now, session));
         *self.count_by_owner.entry(session.owner()).or_default() += 1;
-        self.table.insert(session, SessionEntry { active_ms: now_ms, last: None });
+        self.table.insert(session, SessionEntry { active_ms: now, last: None });
         self.enforce_limits();
     }
 
@@ -201,9 +202,9 @@ impl Sessions {
         &mut self,
         call: SessionCall,
         request_digest: u64,
-        now_ms: u64,
+        now: SteadyTime,
     ) -> Result<CallState<'_>, SessionRefusal> {
-        self.expire_idle(now_ms);
+        self.expire_idle(now);
         let SessionCall { session, seq } = call;
         let Some(entry) = self.table.get(&session) else {
             return Err(SessionRefusal::Expired { session });
@@ -225,12 +226,12 @@ impl Sessions {
     }
 
     /// Marks a session as used. If a call ran, stores it in place of the previous one.
-    pub(crate) fn touch(&mut self, session: SessionId, now_ms: u64, new_call: Option<LastCall>) {
+    pub(crate) fn touch(&mut self, session: SessionId, now: SteadyTime, new_call: Option<LastCall>) {
         let Some(entry) = self.table.get_mut(&session) else { return };
-        if entry.active_ms != now_ms {
+        if entry.active_ms != now {
             self.by_age.remove(&(entry.active_ms, session));
-            self.by_age.insert((now_ms, session));
-            entry.active_ms = now_ms;
+            self.by_age.insert((now, session));
+            entry.active_ms = now;
         }
         if let Some(new_call) = new_call {
             let old_bytes = entry.reply_bytes();
@@ -241,9 +242,9 @@ impl Sessions {
         self.enforce_limits();
     }
 
-    fn expire_idle(&mut self, now_ms: u64) {
+    fn expire_idle(&mut self, now: SteadyTime) {
         while let Some(&(active_ms, session)) = self.by_age.first()
-            && active_ms.saturating_add(self.limits.ttl_ms) <= now_ms
+            && active_ms + self.limits.ttl_ms <= now
         {
             self.remove(active_ms, session);
         }
@@ -284,7 +285,7 @@ impl Sessions {
         }
     }
 
-    fn remove(&mut self, active_ms: u64, session: SessionId) {
+    fn remove(&mut self, active_ms: SteadyTime, session: SessionId) {
         self.by_age.remove(&(active_ms, session));
         let bytes = self.table.remove(&session).map_or(0, |entry| entry.reply_bytes());
         self.count_by_owner.entry(session.owner()).and_modify(|count| *count -= 1);
@@ -338,12 +339,12 @@ mod tests {
     fn an_owner_pushes_out_only_its_own_sessions() {
         let mut sessions = Sessions::new(SessionLimits { sessions_max: 20, bytes_max: 10, ..SessionLimits::default() });
         let id = |name, index| SessionId::new(SessionOwner::named(name), index);
-        sessions.open(id("alice", 1), 1);
-        (2..=100).for_each(|index| sessions.open(id("eve", index), index));
+        sessions.open(id("alice", 1), SteadyTime(1));
+        (2..=100).for_each(|index| sessions.open(id("eve", index), SteadyTime(index)));
         let left: BTreeSet<_> = sessions.table.iter().map(|(id, _)| *id).collect();
         assert_eq!(left, [id("alice", 1), id("eve", 99), id("eve", 100)].into());
         let large = LastCall { seq: 1, request_digest: 0, index: 101, reply: vec![0; 11].into() };
-        sessions.touch(id("eve", 100), 101, Some(large));
+        sessions.touch(id("eve", 100), SteadyTime(101), Some(large));
         assert!(sessions.table.iter().map(|(id, _)| *id).eq([id("alice", 1)]));
     }
 }

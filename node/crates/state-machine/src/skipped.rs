@@ -7,6 +7,7 @@
 //! The stamps of entries never decrease. To follow clocks that were set back, a leader raises the *stamp offset*, which
 //! is subtracted from each stamp to get log time. A leader that has not applied that entry yet thus cannot undo it.
 
+use raftdeck_types::{LogTime, Millis, SteadyTime};
 use serde::{Deserialize, Serialize};
 
 use crate::Table;
@@ -17,26 +18,26 @@ pub struct Skipped(pub i64);
 
 impl Skipped {
     #[must_use]
-    pub fn to_steady(self, log_ms: u64) -> u64 {
-        log_ms.saturating_sub_signed(self.0)
+    pub fn to_steady(self, log_ms: LogTime) -> SteadyTime {
+        SteadyTime(log_ms.0.saturating_sub_signed(self.0))
     }
 
     /// Converts steady time to log time, assuming that no more time is skipped.
     #[must_use]
-    pub fn to_log(self, steady_ms: u64) -> u64 {
-        steady_ms.saturating_add_signed(self.0)
+    pub fn to_log(self, steady_ms: SteadyTime) -> LogTime {
+        LogTime(steady_ms.0.saturating_add_signed(self.0))
     }
 
     /// Returns the skipped time after a jump forwards.
     #[must_use]
-    pub fn plus(self, ms: u64) -> Skipped {
-        Skipped(self.0.saturating_add_unsigned(ms))
+    pub fn plus(self, ms: Millis) -> Skipped {
+        Skipped(self.0.saturating_add_unsigned(ms.0))
     }
 
     /// Returns how far log time has jumped forwards since `earlier`, or 0 if it has not.
     #[must_use]
-    pub fn ahead_of(self, earlier: Skipped) -> u64 {
-        u64::try_from(self.0.saturating_sub(earlier.0)).unwrap_or(0)
+    pub fn ahead_of(self, earlier: Skipped) -> Millis {
+        Millis(u64::try_from(self.0.saturating_sub(earlier.0)).unwrap_or(0))
     }
 }
 
@@ -46,8 +47,8 @@ pub struct Rewind {
     /// The first entry that has the earlier time.
     pub index: u64,
     /// The log time after the step.
-    pub to_ms: u64,
-    pub by_ms: u64,
+    pub to_ms: LogTime,
+    pub by_ms: Millis,
     /// The skipped time after the step.
     pub skipped: Skipped,
 }
@@ -55,8 +56,8 @@ pub struct Rewind {
 impl Rewind {
     /// Returns the log time before the step.
     #[must_use]
-    pub fn left_at_ms(&self) -> u64 {
-        self.to_ms.saturating_add(self.by_ms)
+    pub fn left_at_ms(&self) -> LogTime {
+        self.to_ms + self.by_ms
     }
 }
 
@@ -73,5 +74,5 @@ pub(crate) const OFFSET_ROW: u64 = 2;
 impl Table for SkippedTable {
     const NAME: &'static str = "skipped_time";
     type Key = u64;
-    type Value = u64;
+    type Value = Millis;
 }

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use raftdeck_state_machine::{
     At, DecodeError, Key, KeyKind, Persisted, Schema, Table, TableChanges, Tracked, encode_record,
 };
+use raftdeck_types::LogTime;
 use serde::{Deserialize, Serialize};
 
 /// Maximum size of each trail.
@@ -70,7 +71,7 @@ pub enum Outcome {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
     /// The log time.
-    pub at_ms: u64,
+    pub at_ms: LogTime,
     pub request: Vec<u8>,
     pub outcome: Outcome,
 }
@@ -127,7 +128,7 @@ impl AuditLog {
         let next = position + ENTRY_BYTES + note.request.len() as u64;
         self.ends.insert(note.trail as u64, End { position: next, index: at.index });
         let trail = &mut self.trails[note.trail as usize];
-        trail.entries.insert(position, Entry { at_ms: at.now_ms, request: note.request.clone(), outcome });
+        trail.entries.insert(position, Entry { at_ms: at.now, request: note.request.clone(), outcome });
         trail.first = next.saturating_sub(TRAIL_BYTES_MAX);
         trail.evict_before(trail.first);
     }
@@ -196,7 +197,7 @@ mod tests {
 
     fn add(log: &mut AuditLog, trail: Trail, bytes: usize) {
         let note = Note { trail, request: vec![0; bytes], records_refusal: true };
-        log.add(&note, Outcome::Begun, At { index: 1, now_ms: 1 });
+        log.add(&note, Outcome::Begun, At { index: 1, now: LogTime(1) });
     }
 
     #[test]

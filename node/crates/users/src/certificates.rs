@@ -6,7 +6,7 @@
 
 use compact_str::CompactString;
 use raftdeck_state_machine::{Table, Tracked};
-use raftdeck_types::Role;
+use raftdeck_types::{Role, WallTime};
 use serde::{Deserialize, Serialize};
 
 /// Maximum number of names with recorded certificates.
@@ -52,7 +52,7 @@ impl CertificateKind {
 pub struct Certificate {
     pub kind: CertificateKind,
     /// The latest expiry among those certificates, in Unix milliseconds.
-    pub expires_ms: u64,
+    pub expires_ms: WallTime,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -83,9 +83,9 @@ pub struct Certificates {
 
 impl Certificates {
     /// Returns whether recording this certificate would add anything to the inventory.
-    pub fn would_add(&self, name: &str, new: Certificate, now_ms: u64) -> bool {
+    pub fn would_add(&self, name: &str, new: Certificate, now: WallTime) -> bool {
         let mut recorded = self.table.get(name).into_iter().flatten();
-        new.expires_ms > now_ms && !recorded.any(|old| old.kind == new.kind && old.expires_ms >= new.expires_ms)
+        new.expires_ms > now && !recorded.any(|old| old.kind == new.kind && old.expires_ms >= new.expires_ms)
     }
 
     /// Checks that a certificate can be recorded. Returns the expired name that must be evicted for it, if any.
@@ -93,44 +93,44 @@ impl Certificates {
         &self,
         name: &str,
         kind: CertificateKind,
-        now_ms: u64,
+        now: WallTime,
     ) -> Result<Option<CompactString>, TooManyNames> {
         let names = self.table.len();
         let limit = if kind == CertificateKind::Etcd { ETCD_NAMES_MAX } else { CERTIFICATE_NAMES_MAX };
         if names < limit || self.table.get(name).is_some() {
             return Ok(None);
         }
-        match self.expired_name(now_ms) {
+        match self.expired_name(now) {
             Some(expired) => Ok(Some(expired.clone())),
             None => Err(TooManyNames { names, limit }),
         }
     }
 
     /// Returns whether a new name would be refused for any kind of certificate that is in use.
-    pub fn is_full(&self, now_ms: u64) -> bool {
-        let has_etcd = self.unexpired(now_ms).any(|(_, certificate)| certificate.kind == CertificateKind::Etcd);
+    pub fn is_full(&self, now: WallTime) -> bool {
+        let has_etcd = self.unexpired(now).any(|(_, certificate)| certificate.kind == CertificateKind::Etcd);
         let limit = if has_etcd { ETCD_NAMES_MAX } else { CERTIFICATE_NAMES_MAX };
-        self.table.len() >= limit && self.expired_name(now_ms).is_none()
+        self.table.len() >= limit && self.expired_name(now).is_none()
     }
 
     /// Returns the certificates that have not expired, by name.
-    pub fn unexpired(&self, now_ms: u64) -> impl Iterator<Item = (&CompactString, Certificate)> {
+    pub fn unexpired(&self, now: WallTime) -> impl Iterator<Item = (&CompactString, Certificate)> {
         let all =
             self.table.iter().flat_map(|(name, records)| records.iter().map(move |certificate| (name, *certificate)));
-        all.filter(move |(_, certificate)| certificate.expires_ms > now_ms)
+        all.filter(move |(_, certificate)| certificate.expires_ms > now)
     }
 
     /// Records a certificate, unless it adds nothing to the inventory. Fails if there is no room for a new name.
-    pub(crate) fn record(&mut self, name: &CompactString, new: Certificate, now_ms: u64) -> Result<(), TooManyNames> {
-        if !self.would_add(name, new, now_ms) {
+    pub(crate) fn record(&mut self, name: &CompactString, new: Certificate, now: WallTime) -> Result<(), TooManyNames> {
+        if !self.would_add(name, new, now) {
             return Ok(());
         }
-        if let Some(expired) = self.check_capacity(name, new.kind, now_ms)? {
+        if let Some(expired) = self.check_capacity(name, new.kind, now)? {
             self.table.remove(&expired);
         }
         let mut records = self.table.get(name).cloned().unwrap_or_default();
         // Drop the name's expired records, and the record that the new one replaces.
-        records.retain(|old| old.expires_ms > now_ms && old.kind != new.kind);
+        records.retain(|old| old.expires_ms > now && old.kind != new.kind);
 
         // Only evict a record with the same role, so that every role stays listed.
         let has_same_role = |old: &Certificate| old.kind.role() == new.kind.role();
@@ -146,9 +146,8 @@ impl Certificates {
     }
 
     /// Returns a name whose certificates have all expired, if there is one.
-    fn expired_name(&self, now_ms: u64) -> Option<&CompactString> {
-        let (name, _) =
-            self.table.iter().find(|(_, records)| records.iter().all(|record| record.expires_ms <= now_ms))?;
+    fn expired_name(&self, now: WallTime) -> Option<&CompactString> {
+        let (name, _) = self.table.iter().find(|(_, records)| records.iter().all(|record| record.expires_ms <= now))?;
         Some(name)
     }
 }
@@ -158,7 +157,7 @@ mod tests {
     use super::*;
 
     fn client(role: Role, issuer: u32, expires_ms: u64) -> Certificate {
-        Certificate { kind: CertificateKind::Client { role, issuer }, expires_ms }
+        Certificate { kind: CertificateKind::Client { role, issuer }, expires_ms: WallTime(expires_ms) }
     }
 
     #[test]
@@ -166,33 +165,33 @@ mod tests {
         let mut all = Certificates::default();
         let name = "alice".into();
         let admin = client(Role::Admin, 0, 100);
-        all.record(&name, admin, 0).unwrap();
-        all.record(&name, client(Role::Admin, 0, 50), 0).unwrap();
+        all.record(&name, admin, WallTime::ZERO).unwrap();
+        all.record(&name, client(Role::Admin, 0, 50), WallTime::ZERO).unwrap();
         for issuer in 0..20 {
-            all.record(&name, client(Role::Viewer, issuer, 200), 0).unwrap();
+            all.record(&name, client(Role::Viewer, issuer, 200), WallTime::ZERO).unwrap();
         }
-        assert_eq!(all.unexpired(99).next(), Some((&name, admin)));
-        assert_eq!(all.unexpired(99).count(), 1 + ISSUERS_MAX);
-        assert_eq!(all.unexpired(100).count(), ISSUERS_MAX);
+        assert_eq!(all.unexpired(WallTime(99)).next(), Some((&name, admin)));
+        assert_eq!(all.unexpired(WallTime(99)).count(), 1 + ISSUERS_MAX);
+        assert_eq!(all.unexpired(WallTime(100)).count(), ISSUERS_MAX);
     }
 
     #[test]
     fn names_are_limited_and_only_expired_ones_are_evicted() {
         let mut all = Certificates::default();
-        let etcd = Certificate { kind: CertificateKind::Etcd, expires_ms: 100 };
+        let etcd = Certificate { kind: CertificateKind::Etcd, expires_ms: WallTime(100) };
         for number in 0..ETCD_NAMES_MAX {
-            all.record(&number.to_string().into(), etcd, 0).unwrap();
+            all.record(&number.to_string().into(), etcd, WallTime::ZERO).unwrap();
         }
-        assert!(all.record(&"more".into(), etcd, 0).is_err());
+        assert!(all.record(&"more".into(), etcd, WallTime::ZERO).is_err());
         let worker = client(Role::Worker, 0, 200);
         for number in ETCD_NAMES_MAX..CERTIFICATE_NAMES_MAX {
-            all.record(&number.to_string().into(), worker, 0).unwrap();
+            all.record(&number.to_string().into(), worker, WallTime::ZERO).unwrap();
         }
-        assert!(all.is_full(99));
-        assert!(all.record(&"more".into(), worker, 99).is_err());
-        assert_eq!(all.record(&"0".into(), worker, 99), Ok(()));
-        assert_eq!(all.record(&"more".into(), worker, 100), Ok(()));
+        assert!(all.is_full(WallTime(99)));
+        assert!(all.record(&"more".into(), worker, WallTime(99)).is_err());
+        assert_eq!(all.record(&"0".into(), worker, WallTime(99)), Ok(()));
+        assert_eq!(all.record(&"more".into(), worker, WallTime(100)), Ok(()));
         assert_eq!(all.table.len(), CERTIFICATE_NAMES_MAX);
-        assert!(!all.would_add("0", worker, 100));
+        assert!(!all.would_add("0", worker, WallTime(100)));
     }
 }

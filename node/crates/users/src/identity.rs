@@ -1,6 +1,6 @@
 //! Maps a caller's identity to its permissions. Both the node that accepts a request and the leader do this.
 
-use raftdeck_types::Role;
+use raftdeck_types::{Role, WallTime};
 
 use crate::{CELERY_KEYS, Grant, Users};
 
@@ -50,8 +50,8 @@ pub struct Forwarded {
 
 impl Users {
     /// Checks the caller's proof, and returns its permissions.
-    pub fn authenticate(&self, name: &str, proof: Proof, now_ms: u64) -> Result<Grant, Denial> {
-        self.verify(name, proof, now_ms)?;
+    pub fn authenticate(&self, name: &str, proof: Proof, now: WallTime) -> Result<Grant, Denial> {
+        self.verify(name, proof, now)?;
         match (self.grant(name), proof) {
             (Some(grant), _) => Ok(grant),
             (None, Proof::Certificate(certified)) => Ok(certified.grant()),
@@ -60,30 +60,30 @@ impl Users {
     }
 
     /// Returns whether [`Users::authenticate`] would still return this grant.
-    pub fn confirms(&self, name: &str, proof: Proof, grant: &Grant, now_ms: u64) -> bool {
+    pub fn confirms(&self, name: &str, proof: Proof, grant: &Grant, now: WallTime) -> bool {
         let is_same = match (self.get(name), proof) {
             (None, Proof::Certificate(Certified { role, has_all_keys })) => {
                 grant.is_limited() != has_all_keys && grant.roles.iter().eq([&role])
             }
             _ => self.has_grant(name, grant),
         };
-        is_same && self.verify(name, proof, now_ms).is_ok()
+        is_same && self.verify(name, proof, now).is_ok()
     }
 
     /// Authenticates a forwarded caller on the leader. `own_index` is the index that our table of users reflects.
-    pub fn review(&self, caller: &Forwarded, own_index: u64, now_ms: u64) -> Result<Grant, Denial> {
-        let found = self.authenticate(&caller.user, caller.proof, now_ms);
+    pub fn review(&self, caller: &Forwarded, own_index: u64, now: WallTime) -> Result<Grant, Denial> {
+        let found = self.authenticate(&caller.user, caller.proof, now);
         // If we disagree with the forwarding node and its table is newer, our result may be outdated. Ask for a retry.
         if found.as_ref() != Ok(&caller.grant) && own_index < caller.users_index { Err(Denial::Behind) } else { found }
     }
 
     /// Checks that a token is known and unexpired, or that a certificate's user is not disabled or removed.
     /// Either revokes its tokens, so tokens need no such check.
-    fn verify(&self, name: &str, proof: Proof, now_ms: u64) -> Result<(), Denial> {
+    fn verify(&self, name: &str, proof: Proof, now: WallTime) -> Result<(), Denial> {
         let mut tokens = self.get(name).into_iter().flat_map(|user| &user.tokens);
         match proof {
             Proof::Certificate(_) if self.is_disabled(name) => Err(Denial::Disabled),
-            Proof::Token(hash) if !tokens.any(|token| token.hash == hash && token.expires_ms > now_ms) => {
+            Proof::Token(hash) if !tokens.any(|token| token.hash == hash && token.expires_ms > now) => {
                 Err(Denial::InvalidToken)
             }
             Proof::Certificate(_) | Proof::Token(_) => Ok(()),

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, fmt};
 
 use compact_str::CompactString;
 use raftdeck_state_machine::{At, Footprint as _, Persisted, Table, Tracked, tree_bytes};
-use raftdeck_types::Role;
+use raftdeck_types::{Role, WallTime};
 use serde::{Deserialize, Serialize};
 
 use crate::{Certificate, Certificates, Grant, TooManyNames};
@@ -31,7 +31,7 @@ pub struct User {
 pub struct Token {
     pub hash: [u8; 32],
     /// Unix time in milliseconds.
-    pub expires_ms: u64,
+    pub expires_ms: WallTime,
 }
 
 impl Token {
@@ -186,7 +186,9 @@ impl Users {
                 user.is_disabled = false;
                 self.grants.insert(name.clone(), grant.clone());
             }
-            Change::RecordCertificate(certificate) => self.certificates.record(name, *certificate, at.now_ms)?,
+            Change::RecordCertificate(certificate) => {
+                self.certificates.record(name, *certificate, at.now.as_wall_time())?
+            }
             Change::Disable => {
                 let user = self.get_or_add(name)?;
                 user.is_disabled = true;
@@ -198,7 +200,7 @@ impl Users {
             }
             Change::Retire => {
                 self.users.get(name).ok_or_else(no_user)?;
-                self.make_room_for_removal(at.now_ms)?;
+                self.make_room_for_removal(at.now.as_wall_time())?;
                 self.users.remove(name);
                 self.grants.remove(name);
                 self.removed.insert(name.clone(), at.index);
@@ -208,7 +210,7 @@ impl Users {
                 if user.is_disabled {
                     return Err(Refusal::Disabled(name.clone()));
                 }
-                user.tokens.retain(|token| token.expires_ms > at.now_ms);
+                user.tokens.retain(|token| token.expires_ms > at.now.as_wall_time());
                 if user.tokens.len() >= TOKENS_MAX {
                     return Err(Refusal::TooManyTokens(name.clone()));
                 }
@@ -234,11 +236,11 @@ impl Users {
     }
 
     /// At the limit, forgets the earliest removal of a name that has no known, unexpired certificate.
-    fn make_room_for_removal(&mut self, now_ms: u64) -> Reply {
+    fn make_room_for_removal(&mut self, now: WallTime) -> Reply {
         if self.removed.len() < REMOVED_MAX {
             return Ok(());
         }
-        let certified = BTreeSet::from_iter(self.certificates.unexpired(now_ms).map(|(name, _)| name));
+        let certified = BTreeSet::from_iter(self.certificates.unexpired(now).map(|(name, _)| name));
         let forgettable = self.removed.iter().filter(|(name, _)| !certified.contains(name));
         let (earliest, _) = forgettable.min_by_key(|(_, index)| **index).ok_or(Refusal::TooManyRemoved)?;
         let earliest = earliest.clone();
@@ -304,11 +306,13 @@ impl Users {
 
 #[cfg(test)]
 mod tests {
+    use raftdeck_types::LogTime;
+
     use super::*;
     use crate::CertificateKind;
 
-    fn apply(users: &mut Users, user: &str, change: Change, now_ms: u64) -> Reply {
-        users.apply(&Op { user: user.into(), change }, At { index: 1, now_ms })
+    fn apply(users: &mut Users, user: &str, change: Change, now: u64) -> Reply {
+        users.apply(&Op { user: user.into(), change }, At { index: 1, now: LogTime(now) })
     }
 
     fn set() -> Change {
@@ -316,7 +320,7 @@ mod tests {
     }
 
     fn token(number: u8) -> Change {
-        Change::AddToken(Token { hash: [number; 32], expires_ms: 100 })
+        Change::AddToken(Token { hash: [number; 32], expires_ms: WallTime(100) })
     }
 
     #[test]
@@ -356,7 +360,7 @@ mod tests {
     #[test]
     fn a_retired_name_is_refused_until_it_is_set_and_is_forgotten_only_without_a_certificate() {
         let users = &mut Users::default();
-        let certificate = Certificate { kind: CertificateKind::Etcd, expires_ms: 100 };
+        let certificate = Certificate { kind: CertificateKind::Etcd, expires_ms: WallTime(100) };
         apply(users, "0", Change::RecordCertificate(certificate), 0).unwrap();
         for number in 0..=REMOVED_MAX {
             apply(users, &number.to_string(), set(), 0).unwrap();

@@ -2,6 +2,7 @@
 
 use raftdeck_diagnosis::credentials::Credential;
 use raftdeck_platform::clock::wall_ms;
+use raftdeck_types::{Millis, WallTime};
 use raftdeck_users::{Denial, Proof, Role, Users};
 
 use super::{Caller, Checks, Principal};
@@ -20,7 +21,7 @@ impl Caller {
         let Some(expires_ms) = self.expires_ms.or(self.certificate_expires_ms) else { return };
         let token = self.proof.and_then(token_of);
         if let Some(hash) = token {
-            checks.recent.token_uses().insert(hash, wall_ms());
+            checks.recent.token_uses().insert(hash, wall_ms().0);
         }
         // Ignore viewers, since no work stops if they lose access.
         if matches!(&self.principal, Principal::Client { grant, .. } if grant.roles.iter().eq([&Role::Viewer])) {
@@ -45,9 +46,9 @@ impl Checks {
 
     /// Records a handshake that failed on an expired certificate. The error only has the expiry time, so we find the
     /// owner by that.
-    pub(in crate::access) fn record_expired_certificate(&self, expires_ms: u64) {
+    pub(in crate::access) fn record_expired_certificate(&self, expires_ms: WallTime) {
         let users = self.handle.users();
-        let recorded = users.certificates().unexpired(expires_ms.saturating_sub(1));
+        let recorded = users.certificates().unexpired(expires_ms - Millis(1));
         let owners = Vec::from_iter(recorded.filter(|(_, certificate)| certificate.expires_ms == expires_ms));
         // Do not report it if no recorded certificate has this expiry time, or if all its possible owners are disabled.
         if owners.iter().all(|(name, _)| users.is_disabled(name)) {

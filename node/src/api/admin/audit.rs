@@ -90,12 +90,13 @@ impl Search {
             let Some((oldest, _)) = entries.last() else { return Ok(()) };
             before = *oldest;
             for (position, Entry { at_ms, request, outcome }) in entries {
-                if !self.page.reaches(at_ms + set_back_ms) {
+                if !self.page.reaches((at_ms + set_back_ms).0) {
                     return Ok(());
                 }
-                let mut entry = Observation { at_ms, ..Observation::decode(&request[..]).map_err(unreadable)? };
+                let mut entry =
+                    Observation { at_ms: at_ms.0, ..Observation::decode(&request[..]).map_err(unreadable)? };
                 if let Some(What::Operator(request)) = &mut entry.what {
-                    request.id = audit::id(at_ms, &source, position);
+                    request.id = audit::id(at_ms.0, &source, position);
                     set_outcome(request, outcome);
                 }
                 self.add(entry);

@@ -126,7 +126,7 @@ impl Backup {
             node: self.context.book.name_of(self.context.node),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             origin: origin.map_err(|error| Status::unavailable(error.to_string()))?,
-            at_ms: wall_ms(),
+            at_ms: wall_ms().0,
             source: if with_log { BackupSource::Replica } else { BackupSource::Quorum }.into(),
             ..backup::with_losses(header, &losses)
         };

@@ -257,7 +257,7 @@ impl Reader {
                             return;
                         }
                     } else if self.sent_at.elapsed() >= KEEPALIVE_INTERVAL
-                        && !self.send(Event::StillHere(wall_ms())).await {
+                        && !self.send(Event::StillHere(wall_ms().0)).await {
                         return;
                     }
                 }

@@ -16,6 +16,7 @@ use raftdeck_shared::{
     operations::roles::{ADMINS, OPERATORS},
     wire::{Observation, OperatorRequest, observation::What, operator_request::Request},
 };
+use raftdeck_types::WallTime;
 use raftdeck_users::audit::{Note, Outcome, Trail};
 use tonic::{Code, Status};
 use tracing::info;
@@ -31,7 +32,7 @@ pub(crate) const RECORD_TIMEOUT: Duration = Duration::from_secs(1);
 /// The audit entry for a request that is in progress.
 #[derive(Debug)]
 pub(crate) struct AuditRecord {
-    at_ms: u64,
+    at_ms: WallTime,
     details: OperatorRequest,
     trail: Trail,
     is_replicated: bool,
@@ -52,7 +53,7 @@ impl AuditRecord {
         let details = OperatorRequest {
             from: caller.address.map_or_else(|| "an unknown address".to_owned(), |from| from.to_string()),
             principal: caller.principal.name(),
-            id: audit::id(at_ms, &format!("n{}", context.node.0), context.audit.next_number()),
+            id: audit::id(at_ms.0, &format!("n{}", context.node.0), context.audit.next_number()),
             ..details
         };
         AuditRecord { at_ms, trail: trail(&details, caller), details, is_replicated: false }
@@ -147,7 +148,7 @@ impl AuditRecord {
 
     fn entry(&self, context: &GroupContext, details: OperatorRequest) -> Observation {
         let what = Some(What::Operator(Box::new(details)));
-        Observation { at_ms: self.at_ms, node: context.node.0, group: context.group.0, what, ..Default::default() }
+        Observation { at_ms: self.at_ms.0, node: context.node.0, group: context.group.0, what, ..Default::default() }
     }
 }
 

@@ -7,6 +7,7 @@ use futures_util::{
 use raftdeck_keys::{LeaseId, Op, Outcome, Reply};
 use raftdeck_platform::cluster_time;
 use raftdeck_shared::etcd::etcdserverpb::{self as pb, lease_server::Lease};
+use raftdeck_types::Millis;
 use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::{bulky::respond, convert::unexpected, store::Store};
@@ -116,7 +117,7 @@ impl Lease for Store {
             Some(lease) => pb::LeaseTimeToLiveResponse {
                 header,
                 id,
-                ttl: i64::try_from(lease.ends_ms.saturating_sub(cluster_time::unix_ms()) / 1000)
+                ttl: i64::try_from((lease.ends_ms - cluster_time::unix_ms()) / Millis::SECOND)
                     .unwrap_or(i64::MAX)
                     .min(lease.ttl_s),
                 granted_ttl: lease.ttl_s,

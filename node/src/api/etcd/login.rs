@@ -11,15 +11,16 @@ use std::{collections::HashMap, sync::Mutex};
 use base64::{Engine as _, prelude::BASE64_URL_SAFE_NO_PAD as BASE64};
 use raftdeck_keys::{Auth, Password, Sender};
 use raftdeck_shared::cluster::KeySettings;
+use raftdeck_types::{Millis, WallTime};
 use tonic::Status;
 
 use super::passwords::Passwords;
 
 #[derive(Debug)]
 pub(crate) struct Logins {
-    ttl_ms: u64,
+    ttl_ms: Millis,
     /// When each token was last used, keyed by signature.
-    used_ms: Mutex<HashMap<blake3::Hash, u64>>,
+    used_ms: Mutex<HashMap<blake3::Hash, WallTime>>,
     passwords: Passwords,
 }
 
@@ -27,7 +28,7 @@ impl Logins {
     #[must_use]
     pub(crate) fn new(settings: &KeySettings) -> Logins {
         let passwords = Passwords::new(settings.bcrypt_cost as u8);
-        Logins { ttl_ms: u64::from(settings.token_ttl_s) * 1000, used_ms: Mutex::default(), passwords }
+        Logins { ttl_ms: u64::from(settings.token_ttl_s) * Millis::SECOND, used_ms: Mutex::default(), passwords }
     }
 
     /// Hashes a new password.
@@ -35,18 +36,18 @@ impl Logins {
         self.passwords.hash(password).await
     }
 
-    /// Returns a new token if `password` matches the stored one. `now_ms` reads the clock.
+    /// Returns a new token if `password` matches the stored one. `now` reads the clock.
     pub(crate) async fn log_in(
         &self,
         user: &str,
         password: String,
         stored: Option<Password>,
-        now_ms: fn() -> u64,
+        now: fn() -> WallTime,
     ) -> Result<Option<String>, Status> {
         if !self.passwords.verify(password, stored).await? {
             return Ok(None);
         }
-        Ok(stored.map(|stored| issue(user, &stored, now_ms())))
+        Ok(stored.map(|stored| issue(user, &stored, now())))
     }
 
     /// Identifies a sender by its token, or else by its certificate name. Returns `None` if the token is invalid.
@@ -55,10 +56,10 @@ impl Logins {
         token: Option<&str>,
         certified: Option<&str>,
         auth: &Auth,
-        now_ms: fn() -> u64,
+        now: fn() -> WallTime,
     ) -> Option<Sender> {
         match (token, certified) {
-            (Some(token), _) => self.verify(token, auth, now_ms()),
+            (Some(token), _) => self.verify(token, auth, now()),
             // Without users, the name decides nothing, so we keep it out of the log.
             (None, Some(name)) if !auth.users.is_empty() => Some(Sender::Certified { name: name.to_owned() }),
             (None, _) => Some(Sender::Anonymous),
@@ -66,19 +67,19 @@ impl Logins {
     }
 
     /// Checks a token's signature and age, and returns its user. Each successful use extends the token's lifetime.
-    fn verify(&self, token: &str, auth: &Auth, now_ms: u64) -> Option<Sender> {
+    fn verify(&self, token: &str, auth: &Auth, now: WallTime) -> Option<Sender> {
         let (signature, claims) = token.split_once(':')?;
         let (issued_ms, name) = claims.split_once(':')?;
         let name = String::from_utf8(BASE64.decode(name).ok()?).ok()?;
         let password = auth.users.get(&name)?.password?;
         let signature = blake3::Hash::from_hex(signature).ok().filter(|given| *given == sign(claims, &password))?;
-        let is_recent = |at_ms: u64| now_ms.saturating_sub(at_ms) < self.ttl_ms;
+        let is_recent = |at_ms: WallTime| now - at_ms < self.ttl_ms;
         let mut used_ms = self.used_ms.lock().expect("no holder panics");
         // If the token has not been used on this node yet, its age counts from when it was issued.
-        if !is_recent(used_ms.get(&signature).copied().unwrap_or(issued_ms.parse().ok()?)) {
+        if !is_recent(used_ms.get(&signature).copied().unwrap_or(WallTime(issued_ms.parse().ok()?))) {
             return None;
         }
-        let is_new = used_ms.insert(signature, now_ms).is_none();
+        let is_new = used_ms.insert(signature, now).is_none();
         // Evict expired tokens just before the map would have to grow.
         if is_new && used_ms.len() == used_ms.capacity() {
             used_ms.retain(|_, at_ms| is_recent(*at_ms));
@@ -87,8 +88,8 @@ impl Logins {
     }
 }
 
-fn issue(user: &str, password: &Password, now_ms: u64) -> String {
-    let claims = format!("{now_ms}:{}", BASE64.encode(user));
+fn issue(user: &str, password: &Password, now: WallTime) -> String {
+    let claims = format!("{now}:{}", BASE64.encode(user));
     format!("{}:{claims}", sign(&claims, password))
 }
 
@@ -105,11 +106,13 @@ mod tests {
         let password = Password { salt: [1; 16], hash: [2; 32] };
         let user = raftdeck_keys::User { password: Some(password), roles: [].into() };
         let auth = Auth { users: [("ann".into(), user)].into(), ..Auth::default() };
-        let (logins, token) =
-            (Logins::new(&KeySettings { token_ttl_s: 2, ..KeySettings::default() }), issue("ann", &password, 1000));
-        let is_valid = |token: &str, now_ms| logins.verify(token, &auth, now_ms).is_some();
-        assert_eq!([2999, 4998, 6998].map(|now_ms| is_valid(&token, now_ms)), [true, true, false]);
-        assert!(!is_valid(&token.replace(":1000:", ":1001:"), 1001));
-        assert!(!is_valid(&issue("ann", &Password { hash: [3; 32], ..password }, 1000), 1000));
+        let (logins, token) = (
+            Logins::new(&KeySettings { token_ttl_s: 2, ..KeySettings::default() }),
+            issue("ann", &password, WallTime(1000)),
+        );
+        let is_valid = |token: &str, now| logins.verify(token, &auth, now).is_some();
+        assert_eq!([2999, 4998, 6998].map(|now| is_valid(&token, WallTime(now))), [true, true, false]);
+        assert!(!is_valid(&token.replace(":1000:", ":1001:"), WallTime(1001)));
+        assert!(!is_valid(&issue("ann", &Password { hash: [3; 32], ..password }, WallTime(1000)), WallTime(1000)));
     }
 }

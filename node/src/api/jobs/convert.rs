@@ -9,7 +9,8 @@ use raftdeck_jobs::{
     limits::{PARENT_RESULTS_BYTES_MAX, RESULT_BYTES_MAX},
 };
 use raftdeck_shared::{query::error_line, states, wire};
-use raftdeck_types::Subject;
+use raftdeck_state_machine::Skipped;
+use raftdeck_types::{LogTime, Millis, Subject};
 use tonic::Status;
 
 use crate::api::call::refusal::invalid;
@@ -34,11 +35,11 @@ pub(super) fn new_job(job: wire::NewJob) -> Result<NewJob, Status> {
         handler: job.handler.into(),
         priority,
         payload: job.payload.into(),
-        run_at_ms: job.run_at_ms,
-        delay_ms: job.delay_ms,
+        run_at_ms: job.run_at_ms.map(LogTime),
+        delay_ms: Millis(job.delay_ms),
         max_attempts: job.max_attempts.unwrap_or(default.max_attempts),
-        timeout_ms: job.timeout_ms,
-        backoff: job.retry_delay_ms.map_or(default.backoff, |delay_ms| Backoff::Fixed { delay_ms }),
+        timeout_ms: job.timeout_ms.map(Millis),
+        backoff: job.retry_delay_ms.map_or(default.backoff, |delay_ms| Backoff::Fixed { delay_ms: Millis(delay_ms) }),
         idempotency_key: (!job.idempotency_key.is_empty()).then_some(job.idempotency_key),
     })
 }
@@ -76,7 +77,7 @@ pub(super) fn failure(failure: wire::Failure) -> Result<Failure, Status> {
     let wire::Failure { mut error, retry_after_ms, non_retryable, .. } = failure;
     // Truncate instead of refusing. A refusal would lose the report, leaving the job to wait for its lease to expire.
     error.truncate(error.floor_char_boundary(raftdeck_types::limits::ERROR_BYTES_MAX));
-    Ok(Failure { job, token, error, retry_after_ms, non_retryable })
+    Ok(Failure { job, token, error, retry_after_ms: retry_after_ms.map(Millis), non_retryable })
 }
 
 /// Returns the job state with this number.
@@ -90,7 +91,7 @@ pub(super) fn known_state(number: i32) -> Result<JobState, Status> {
 }
 
 /// Converts a claimed job into the message that its worker receives.
-pub(super) fn claimed_to_wire(job: ClaimedJob, lease_ms: u64) -> wire::ClaimedJob {
+pub(super) fn claimed_to_wire(job: ClaimedJob, lease_ms: Millis) -> wire::ClaimedJob {
     let result_bytes: usize = job.parents.iter().flat_map(|parent| &parent.result).map(Bytes::len).sum();
     let why_missing = |id: JobId| {
         if result_bytes + RESULT_BYTES_MAX > PARENT_RESULTS_BYTES_MAX {
@@ -114,15 +115,15 @@ pub(super) fn claimed_to_wire(job: ClaimedJob, lease_ms: u64) -> wire::ClaimedJo
         attempt: job.attempt,
         max_attempts: job.max_attempts,
         lost_attempts: job.lost_attempts,
-        deadline_ms: job.deadline_ms,
-        timeout_ms: job.timeout_ms.unwrap_or_default(),
+        deadline_ms: job.deadline_ms.0,
+        timeout_ms: job.timeout_ms.unwrap_or_default().0,
         queue: job.queue.into(),
         handler: job.handler.into(),
         payload: job.payload.to_bytes(),
-        lease_ms,
-        backoff_ms: job.backoff_ms,
+        lease_ms: lease_ms.0,
+        backoff_ms: job.backoff_ms.0,
         schedule: schedule.unwrap_or_default().into(),
-        scheduled_at_ms,
+        scheduled_at_ms: scheduled_at_ms.map(u64::from),
         parents: job.parents.into_iter().map(parent).collect(),
         needs: job.needs.into_iter().map(Into::into).collect(),
         steps: job.steps.into_iter().map(|(name, value)| wire::Step { name: name.into(), value }).collect(),
@@ -131,7 +132,7 @@ pub(super) fn claimed_to_wire(job: ClaimedJob, lease_ms: u64) -> wire::ClaimedJo
 
 pub(super) fn renewal_to_wire(renewal: Result<Renewed, LeaseRefusal>) -> wire::LeaseRenewal {
     let (outcome, cancel_requested) = match renewal {
-        Ok(renewed) => (wire::lease_renewal::Outcome::DeadlineMs(renewed.deadline_ms), renewed.cancel_requested),
+        Ok(renewed) => (wire::lease_renewal::Outcome::DeadlineMs(renewed.deadline_ms.0), renewed.cancel_requested),
         Err(refusal) => (wire::lease_renewal::Outcome::Refused(refusal.to_string()), false),
     };
     wire::LeaseRenewal { outcome: Some(outcome), cancel_requested }
@@ -147,7 +148,7 @@ pub(super) fn settled_to_wire(settled: Result<Settled, LeaseRefusal>) -> wire::S
 }
 
 /// Converts a job. `with_details` includes the payload, result and history, which lists omit.
-pub(super) fn job_to_wire(job: &Job, with_details: bool) -> wire::Job {
+pub(super) fn job_to_wire(job: &Job, skipped: Skipped, with_details: bool) -> wire::Job {
     let last_attempt = job.last_attempt();
     let (schedule, scheduled_at_ms) = job.options.scheduled().unzip();
     wire::Job {
@@ -158,12 +159,12 @@ pub(super) fn job_to_wire(job: &Job, with_details: bool) -> wire::Job {
         state: job.state.number().into(),
         attempt: job.attempt,
         max_attempts: job.max_attempts,
-        submitted_at_ms: job.submitted_at_ms,
+        submitted_at_ms: job.submitted_at_ms.0,
         submit_index: job.submit_index,
-        run_at_ms: job.run_at_ms,
-        finished_at_ms: job.end.finished_at_ms,
+        run_at_ms: job.run_at_ms.0,
+        finished_at_ms: job.end.finished_at_ms.map(u64::from),
         token: job.lease.as_ref().map(|l| l.token.0),
-        deadline_ms: job.lease.as_ref().map(|l| l.deadline_ms),
+        deadline_ms: job.lease.as_ref().map(|l| skipped.to_log(l.deadline_ms).0),
         worker: job.lease.as_ref().map(|l| l.worker.to_string()).unwrap_or_default(),
         completed_token: job.completed_token().map(|t| t.0),
         cancel_requested: job.cancel_requested,
@@ -173,18 +174,18 @@ pub(super) fn job_to_wire(job: &Job, with_details: bool) -> wire::Job {
         payload_bytes: job.payload_bytes() as u64,
         history: if with_details { job.history.iter().map(event_to_wire).collect() } else { Vec::new() },
         history_dropped: job.history_dropped,
-        timeout_ms: job.timeout_ms,
+        timeout_ms: job.timeout_ms.map(u64::from),
         retry_delay_ms: match job.backoff {
             Backoff::Polynomial => None,
-            Backoff::Fixed { delay_ms } => Some(delay_ms),
+            Backoff::Fixed { delay_ms } => Some(delay_ms.0),
         },
-        started_at_ms: last_attempt.map(|(started_at_ms, _)| started_at_ms),
-        ended_at_ms: last_attempt.and_then(|(_, ended_at_ms)| ended_at_ms),
+        started_at_ms: last_attempt.map(|(started_at_ms, _)| started_at_ms.0),
+        ended_at_ms: last_attempt.and_then(|(_, ended_at_ms)| ended_at_ms).map(u64::from),
         waits_for: job.conditions().map(|condition| condition.to_string()).collect(),
         unique_key: job.options.unique().map(|unique| unique.key.to_string()).unwrap_or_default(),
         key: job.options.key().map(ToString::to_string).unwrap_or_default(),
         weight: job.options.weight().map(|(weight, _)| weight),
-        expires_at_ms: job.expires_at_ms(),
+        expires_at_ms: job.expires_at_ms().map(u64::from),
         needs: job.options.needs().map(ToString::to_string).collect(),
         batch: job.options.batch().map(ToString::to_string).unwrap_or_default(),
         progress: job
@@ -196,7 +197,7 @@ pub(super) fn job_to_wire(job: &Job, with_details: bool) -> wire::Job {
         wait_reason: String::new(),
         options: None,
         schedule: schedule.map(ToString::to_string).unwrap_or_default(),
-        scheduled_at_ms,
+        scheduled_at_ms: scheduled_at_ms.map(u64::from),
         cancelled_by: job.cancelled_by().map(|condition| condition.to_string()).unwrap_or_default(),
     }
 }
@@ -213,7 +214,7 @@ fn brief_progress(Progress { done, total, log, .. }: &Progress) -> wire::Progres
 
 fn event_to_wire(event: &raftdeck_jobs::HistoryEvent) -> wire::JobEvent {
     wire::JobEvent {
-        at_ms: event.at_ms,
+        at_ms: event.at_ms.0,
         index: event.index,
         attempt: event.attempt,
         what: event.what.as_str().to_owned(),

@@ -145,7 +145,11 @@ impl Leader {
                 self.group.must_lead().map_err(to_status)?;
                 (job, applied) = self.group.find_existing(id).await?;
             }
-            let mut wire_job = job_to_wire(&job, true);
+            let skipped = match job.lease {
+                Some(_) => self.group.read_machine(|machine| machine.skipped()).await.map_err(to_status)?,
+                None => None,
+            };
+            let mut wire_job = job_to_wire(&job, skipped.unwrap_or_default(), true);
             // For an unfinished job, add its dependencies and dependents, and the reason why it is waiting.
             if !job.state.is_final() {
                 add_relatives(&self.forwarder, &self.group, &mut wire_job, caller).await.map_err(to_status)?;
@@ -157,7 +161,7 @@ impl Leader {
                         jobs: &state.jobs,
                         executors: &executors,
                         elsewhere: &elsewhere,
-                        now_ms: cluster_time::unix_ms(),
+                        now: cluster_time::unix_ms(),
                     }
                     .wait_reason(&job)?;
                     Some(if state.placement.is_held() { raftdeck_diagnosis::replica::HELD.to_owned() } else { reason })

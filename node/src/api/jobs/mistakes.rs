@@ -7,7 +7,7 @@ use raftdeck_shared::{
     cluster::{BUILT_IN_HANDLERS, ClusterFile},
     moment::rfc3339,
 };
-use raftdeck_types::Subject;
+use raftdeck_types::{LogTime, Millis, Subject};
 
 /// Numbers such as 20270301, and unix seconds. As milliseconds they are in the 1970s, so the job would run at once.
 const NOT_MILLISECONDS: Range<u64> = 10_000_000..300_000_000_000;
@@ -15,17 +15,17 @@ const NOT_MILLISECONDS: Range<u64> = 10_000_000..300_000_000_000;
 /// The property that our Celery transport adds to each message.
 const CELERY_PROPERTY: &[u8] = br#""raftdeck_sent":{"#;
 
-pub(super) fn check(op: &Op, now_ms: u64) -> Result<(), Invalid> {
+pub(super) fn check(op: &Op, now: LogTime) -> Result<(), Invalid> {
     match op {
         Op::Submit(submit) => {
-            submit.jobs.iter().try_for_each(|(job, options)| check_times(job, options, 0, now_ms))?;
+            submit.jobs.iter().try_for_each(|(job, options)| check_times(job, options, Millis::ZERO, now))?;
             check_unique_keys(submit)
         }
         Op::SetSchedule(set) => {
-            check_times(&set.schedule.job, &set.schedule.extras.options, set.schedule.jitter_ms, now_ms)
+            check_times(&set.schedule.job, &set.schedule.extras.options, set.schedule.jitter_ms, now)
         }
         Op::Register(register) => check_handlers(register),
-        Op::Purge(Purge { queue: None, state: None, older_than_ms: 0 }) => Err(Invalid {
+        Op::Purge(Purge { queue: None, state: None, older_than_ms: Millis::ZERO }) => Err(Invalid {
             what: Subject::FilterOfPurge,
             value: "empty".into(),
             limit: "expected a queue, a state or an age".into(),
@@ -34,14 +34,13 @@ pub(super) fn check(op: &Op, now_ms: u64) -> Result<(), Invalid> {
     }
 }
 
-fn check_times(job: &NewJob, options: &[JobOption], jitter_ms: u64, now_ms: u64) -> Result<(), Invalid> {
-    if let Some(run_at_ms) = job.run_at_ms.filter(|ms| NOT_MILLISECONDS.contains(ms)) {
-        let value = format!("{run_at_ms} ms, or {}", rfc3339(run_at_ms));
+fn check_times(job: &NewJob, options: &[JobOption], jitter_ms: Millis, now: LogTime) -> Result<(), Invalid> {
+    if let Some(run_at_ms) = job.run_at_ms.filter(|ms| NOT_MILLISECONDS.contains(&ms.0)) {
+        let value = format!("{run_at_ms} ms, or {}", rfc3339(run_at_ms.0));
         let limit = "expected unix milliseconds, not seconds or a date".into();
         return Err(Invalid { what: Subject::RunAtTime, value, limit });
     }
-    let wait_ms =
-        job.run_at_ms.map_or(job.delay_ms.saturating_add(jitter_ms), |run_at_ms| run_at_ms.saturating_sub(now_ms));
+    let wait_ms = job.run_at_ms.map_or(job.delay_ms + jitter_ms, |run_at_ms| run_at_ms - now);
     options.iter().try_for_each(|option| match option {
         JobOption::Expires { after_ms } if *after_ms <= wait_ms => Err(Invalid {
             what: Subject::Expiry,
@@ -109,7 +108,7 @@ mod tests {
     const NOW_MS: u64 = 1_800_000_000_000;
 
     fn refused(op: &Op) -> Option<Subject> {
-        check(op, NOW_MS).err().map(|invalid| invalid.what)
+        check(op, LogTime(NOW_MS)).err().map(|invalid| invalid.what)
     }
 
     #[test]
@@ -123,8 +122,11 @@ mod tests {
             (None, 500, 500, Some(Subject::Expiry)),
             (None, 500, 501, None),
         ] {
-            let job = NewJob { run_at_ms, delay_ms, ..NewJob::default() };
-            let op = Op::Submit(Submit::with_options(vec![(job, vec![JobOption::Expires { after_ms: expires_ms }])]));
+            let job = NewJob { run_at_ms: run_at_ms.map(LogTime), delay_ms: Millis(delay_ms), ..NewJob::default() };
+            let op = Op::Submit(Submit::with_options(vec![(
+                job,
+                vec![JobOption::Expires { after_ms: Millis(expires_ms) }],
+            )]));
             assert_eq!(refused(&op), expected, "{op:?}");
         }
     }
@@ -170,7 +172,7 @@ mod tests {
 
     #[test]
     fn a_purge_needs_a_filter() {
-        let purge = |state| refused(&Op::Purge(Purge { queue: None, state, older_than_ms: 0 }));
+        let purge = |state| refused(&Op::Purge(Purge { queue: None, state, older_than_ms: Millis::ZERO }));
         assert_eq!([purge(None), purge(Some(JobState::Completed))], [Some(Subject::FilterOfPurge), None]);
     }
 }

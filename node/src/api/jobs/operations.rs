@@ -19,6 +19,7 @@ use raftdeck_shared::{
     wire::{self, answer::Outcome, call},
 };
 use raftdeck_state_machine::Operation as _;
+use raftdeck_types::Millis;
 use tonic::Status;
 
 use super::{
@@ -56,7 +57,7 @@ pub(super) struct Details {
     /// How long a claim may wait for a job.
     pub(super) wait: Option<Duration>,
     /// The lease duration for each claimed job.
-    pub(super) lease_ms: u64,
+    pub(super) lease_ms: Millis,
     /// The job that the operation targets, if it targets exactly one.
     pub(super) job: Option<JobId>,
     /// Whether a retry is forced.
@@ -190,7 +191,7 @@ impl Serve for wire::SubmitBulkRequest {
 impl Serve for wire::ClaimRequest {
     fn details(&self) -> Details {
         let wait = Duration::from_millis(self.wait_ms).min(CLAIM_WAIT_MAX);
-        Details { wait: Some(wait), lease_ms: self.lease_ms, ..Details::default() }
+        Details { wait: Some(wait), lease_ms: Millis(self.lease_ms), ..Details::default() }
     }
 
     fn into_op(self) -> Result<Op, Status> {
@@ -202,7 +203,7 @@ impl Serve for wire::ClaimRequest {
             queues: names(queues),
             handlers: names(handlers),
             max_jobs,
-            lease_ms,
+            lease_ms: Millis(lease_ms),
             round_robin,
         }))
     }
@@ -217,7 +218,7 @@ impl Serve for wire::ClaimRequest {
 impl Serve for wire::HeartbeatLeasesRequest {
     fn into_op(self) -> Result<Op, Status> {
         let leases = self.leases.into_iter().map(|l| lease(Some(l))).collect::<Result<_, _>>()?;
-        Ok(Op::Heartbeat(Heartbeat { leases, lease_ms: self.lease_ms }))
+        Ok(Op::Heartbeat(Heartbeat { leases, lease_ms: Millis(self.lease_ms) }))
     }
 
     fn to_reply(_: Details, index: Index, reply: Reply) -> Result<wire::HeartbeatLeasesReply, Status> {
@@ -255,7 +256,7 @@ impl Serve for wire::FailRequest {
 impl Serve for wire::ReleaseRequest {
     fn into_op(self) -> Result<Op, Status> {
         let leases = self.leases.into_iter().map(|l| lease(Some(l))).collect::<Result<_, _>>()?;
-        Ok(Op::Release(Release { leases, delay_ms: self.delay_ms }))
+        Ok(Op::Release(Release { leases, delay_ms: Millis(self.delay_ms) }))
     }
 
     fn to_reply(_: Details, index: Index, reply: Reply) -> Result<wire::SettleReply, Status> {
@@ -359,12 +360,12 @@ impl Serve for wire::PurgeRequest {
     fn into_op(self) -> Result<Op, Status> {
         let state = if self.state == 0 { None } else { Some(known_state(self.state)?) };
         let queue = Some(Name::from(self.queue)).filter(|queue| !queue.is_empty());
-        Ok(Op::Purge(Purge { queue, state, older_than_ms: self.older_than_ms }))
+        Ok(Op::Purge(Purge { queue, state, older_than_ms: Millis(self.older_than_ms) }))
     }
 
     fn to_reply(_: Details, index: Index, reply: Reply) -> Result<wire::PurgeReply, Status> {
         let Reply::Purged { before_ms } = reply else { return Err(unexpected(&reply)) };
-        Ok(wire::PurgeReply { before_ms, index: index.0 })
+        Ok(wire::PurgeReply { before_ms: before_ms.0, index: index.0 })
     }
 }
 

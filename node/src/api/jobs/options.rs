@@ -6,7 +6,7 @@ use raftdeck_jobs::{
     IfExists, IfFailed, Invalid, Job, JobId, JobOption, JobState, Op, Submit, SubmitRefusal, Unique, Until,
 };
 use raftdeck_shared::wire;
-use raftdeck_types::Subject;
+use raftdeck_types::{Millis, Subject};
 use tonic::Status;
 
 use super::convert::{choice, new_job};
@@ -55,7 +55,7 @@ pub(super) fn options(job: &mut wire::NewJob) -> Result<Vec<JobOption>, Status> 
         let until = match (until.as_str(), period_ms) {
             ("" | "finished", 0) => Until::Finished,
             ("started", 0) => Until::Started,
-            ("", period_ms) => Until::Time { period_ms },
+            ("", period_ms) => Until::Time { period_ms: Millis(period_ms) },
             (until, _) => {
                 let expected = "expected finished or started, or a period instead";
                 return Err(invalid(Invalid {
@@ -83,7 +83,7 @@ pub(super) fn options(job: &mut wire::NewJob) -> Result<Vec<JobOption>, Status> 
         options.push(JobOption::Key(std::mem::take(key).into()));
     }
     options.extend(weight.map(|weight| JobOption::Weight { weight, turn: 0 }));
-    options.extend(expires_ms.map(|after_ms| JobOption::Expires { after_ms }));
+    options.extend(expires_ms.map(|after_ms| JobOption::Expires { after_ms: Millis(after_ms) }));
     // Sort and deduplicate, so that each label counts only once and jobs with the same labels queue together.
     options.extend(needs.iter().collect::<BTreeSet<_>>().into_iter().map(|label| JobOption::Needs(label.into())));
     if !batch.is_empty() {
@@ -130,7 +130,7 @@ pub(super) fn add_to_wire(option: &JobOption, job: &mut wire::NewJob) {
             let (until, period_ms) = match until {
                 Until::Finished => ("finished", 0),
                 Until::Started => ("started", 0),
-                Until::Time { period_ms } => ("", *period_ms),
+                Until::Time { period_ms } => ("", period_ms.0),
             };
             let (key, until, if_exists) = (key.to_string(), until.into(), if_exists.as_str().into());
             job.unique = Some(wire::Unique { key, until, period_ms, if_exists });
@@ -141,7 +141,7 @@ pub(super) fn add_to_wire(option: &JobOption, job: &mut wire::NewJob) {
         JobOption::Event(event) => job.events.push(event.to_string()),
         JobOption::Key(key) => job.key = key.to_string(),
         JobOption::Weight { weight, .. } => job.weight = Some(*weight),
-        JobOption::Expires { after_ms } => job.expires_ms = Some(*after_ms),
+        JobOption::Expires { after_ms } => job.expires_ms = Some(after_ms.0),
         JobOption::Needs(label) => job.needs.push(label.to_string()),
         JobOption::Batch(batch) => job.batch = batch.to_string(),
         JobOption::Suspended => job.suspended = true,

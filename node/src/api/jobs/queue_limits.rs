@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use raftdeck_jobs::{JobId, JobState, Jobs, LimitsOutcome, Op, QueueLimits, Rate, Reply, SetLimits};
 use raftdeck_raft::Index;
 use raftdeck_shared::wire;
+use raftdeck_types::Millis;
 use tonic::Status;
 
 use super::{
@@ -27,7 +28,9 @@ const BEHIND_MAX: usize = 5;
 impl Serve for wire::SetLimitsRequest {
     fn into_op(self) -> Result<Op, Status> {
         let limits = self.limits.ok_or_else(|| Status::invalid_argument("the request has no limits"))?;
-        let rate = |rate: Option<wire::Rate>| rate.map(|wire::Rate { jobs, period_ms }| Rate { jobs, period_ms });
+        let rate = |rate: Option<wire::Rate>| {
+            rate.map(|wire::Rate { jobs, period_ms }| Rate { jobs, period_ms: Millis(period_ms) })
+        };
         Ok(Op::SetLimits(SetLimits {
             queue: limits.queue.into(),
             limits: QueueLimits {
@@ -36,7 +39,7 @@ impl Serve for wire::SetLimitsRequest {
                 running_per_key: limits.running_per_key,
                 rate_per_key: rate(limits.rate_per_key),
                 waiting: limits.waiting,
-                max_wait_ms: limits.max_wait_ms,
+                max_wait_ms: limits.max_wait_ms.map(Millis),
                 max_discarded_ppm: limits.max_discarded_ppm,
             },
         }))
@@ -95,7 +98,7 @@ fn waits(jobs: &Jobs, principal: &Principal) -> Vec<wire::Wait> {
 }
 
 fn to_wire(queue: &str, limits: &QueueLimits) -> wire::QueueLimits {
-    let rate = |rate: Option<Rate>| rate.map(|Rate { jobs, period_ms }| wire::Rate { jobs, period_ms });
+    let rate = |rate: Option<Rate>| rate.map(|Rate { jobs, period_ms }| wire::Rate { jobs, period_ms: period_ms.0 });
     wire::QueueLimits {
         queue: queue.into(),
         running: limits.running,
@@ -103,7 +106,7 @@ fn to_wire(queue: &str, limits: &QueueLimits) -> wire::QueueLimits {
         running_per_key: limits.running_per_key,
         rate_per_key: rate(limits.rate_per_key),
         waiting: limits.waiting,
-        max_wait_ms: limits.max_wait_ms,
+        max_wait_ms: limits.max_wait_ms.map(u64::from),
         max_discarded_ppm: limits.max_discarded_ppm,
     }
 }

@@ -78,7 +78,7 @@ impl Jobs for JobsService {
             let group = self.router.named_group(&request).ok_or_else(|| self.router.session_without_group())?;
             self.forwarder.local_leader(group)?.open_session(&caller).await?
         };
-        Ok(Response::new(wire::OpenSessionReply { session, idle_ms_max: SESSION_TTL_MS }))
+        Ok(Response::new(wire::OpenSessionReply { session, idle_ms_max: SESSION_TTL_MS.0 }))
     }
 
     async fn await_jobs(&self, mut request: Request<wire::AwaitJobsRequest>) -> Answer<wire::AwaitJobsReply> {

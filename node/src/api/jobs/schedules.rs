@@ -13,7 +13,7 @@ use raftdeck_shared::{
     plain::shown,
     wire::{self, change_schedule_request::Change},
 };
-use raftdeck_types::Subject;
+use raftdeck_types::{LogTime, Millis, Subject};
 use tonic::Status;
 
 use super::{
@@ -27,7 +27,7 @@ use crate::api::call::{
     refusal::invalid,
 };
 
-const CATCH_UP_MS_DEFAULT: u64 = 60 * 60 * 1000;
+const CATCH_UP_MS_DEFAULT: Millis = Millis(60 * 60 * 1000);
 
 /// The number of upcoming run times to show.
 const UPCOMING: usize = 3;
@@ -64,10 +64,10 @@ impl Serve for wire::SetScheduleRequest {
                 job: new_job(job)?,
                 overlap: choice(&schedule.overlap)?,
                 catch_up: choice(&schedule.catch_up)?,
-                catch_up_ms: schedule.catch_up_ms.unwrap_or(CATCH_UP_MS_DEFAULT),
-                jitter_ms: schedule.jitter_ms,
-                start_ms: schedule.start_ms,
-                end_ms: schedule.end_ms,
+                catch_up_ms: schedule.catch_up_ms.map_or(CATCH_UP_MS_DEFAULT, Millis),
+                jitter_ms: Millis(schedule.jitter_ms),
+                start_ms: schedule.start_ms.map(LogTime),
+                end_ms: schedule.end_ms.map(LogTime),
             }),
             replace: self.replace,
         }))
@@ -90,7 +90,7 @@ impl Serve for wire::ChangeScheduleRequest {
                 if from_ms > until_ms {
                     return Err(Status::invalid_argument("the start of the backfill is after its end"));
                 }
-                ScheduleChange::Backfill { from_ms, until_ms }
+                ScheduleChange::Backfill { from_ms: LogTime(from_ms), until_ms: LogTime(until_ms) }
             }
             None => return Err(Status::invalid_argument("the request has no change")),
         };
@@ -114,7 +114,13 @@ fn run_reply(index: Index, outcome: Result<RunOutcome, RunRefusal>) -> Result<wi
         RunRefusal::Full => Status::resource_exhausted(refusal.to_string()),
         RunRefusal::Submit(_) => Status::out_of_range(refusal.to_string()),
     })?;
-    Ok(wire::ScheduleReply { changed: true, next_ms, submitted: 1, index: index.0, job: Some(job.0) })
+    Ok(wire::ScheduleReply {
+        changed: true,
+        next_ms: next_ms.map(u64::from),
+        submitted: 1,
+        index: index.0,
+        job: Some(job.0),
+    })
 }
 
 fn schedule_reply(index: Index, reply: Reply) -> Result<wire::ScheduleReply, Status> {
@@ -126,7 +132,7 @@ fn schedule_reply(index: Index, reply: Reply) -> Result<wire::ScheduleReply, Sta
             Status::out_of_range(refusal.to_string())
         }
     })?;
-    Ok(wire::ScheduleReply { changed, next_ms, submitted, index: index.0, job: None })
+    Ok(wire::ScheduleReply { changed, next_ms: next_ms.map(u64::from), submitted, index: index.0, job: None })
 }
 
 /// Looks up a time zone's rules by name. An empty name means UTC.
@@ -201,12 +207,12 @@ fn schedule_details(jobs: &Jobs, name: &Name) -> Option<wire::ScheduleStatus> {
     if let Some(job) = status.schedule.as_mut().and_then(|schedule| schedule.job.as_mut()) {
         job.payload = schedule.job.payload.to_bytes();
     }
-    let fire = |(scheduled_at_ms, fire)| match fire {
+    let fire = |(LogTime(scheduled_at_ms), fire)| match fire {
         Fire::Submitted(job) => wire::ScheduleFire { scheduled_at_ms, job: Some(job.0), skipped: String::new() },
         skipped => wire::ScheduleFire { scheduled_at_ms, job: None, skipped: skipped.as_str().into() },
     };
     status.history = jobs.schedule_history(name).map(fire).collect();
-    status.upcoming_ms = jobs.upcoming_ms(name).take(UPCOMING).collect();
+    status.upcoming_ms = jobs.upcoming_ms(name).take(UPCOMING).map(u64::from).collect();
     Some(status)
 }
 
@@ -222,9 +228,9 @@ fn to_wire(jobs: &Jobs, name: &str, schedule: &Schedule, state: &ScheduleState) 
         queue: queue.to_string(),
         priority: Some((*priority).into()),
         max_attempts: Some(*max_attempts),
-        timeout_ms: *timeout_ms,
-        retry_delay_ms: if let Backoff::Fixed { delay_ms } = backoff { Some(*delay_ms) } else { None },
-        delay_ms: *delay_ms,
+        timeout_ms: timeout_ms.map(u64::from),
+        retry_delay_ms: if let Backoff::Fixed { delay_ms } = backoff { Some(delay_ms.0) } else { None },
+        delay_ms: delay_ms.0,
         ..wire::NewJob::default()
     };
     schedule.extras.options.iter().for_each(|option| add_to_wire(option, &mut job));
@@ -237,13 +243,13 @@ fn to_wire(jobs: &Jobs, name: &str, schedule: &Schedule, state: &ScheduleState) 
             job: Some(job),
             overlap: schedule.overlap.as_str().into(),
             catch_up: schedule.catch_up.as_str().into(),
-            catch_up_ms: Some(schedule.catch_up_ms),
-            jitter_ms: schedule.jitter_ms,
+            catch_up_ms: Some(schedule.catch_up_ms.0),
+            jitter_ms: schedule.jitter_ms.0,
             clock_change: schedule.clock_change.as_str().into(),
-            start_ms: schedule.start_ms,
-            end_ms: schedule.end_ms,
+            start_ms: schedule.start_ms.map(u64::from),
+            end_ms: schedule.end_ms.map(u64::from),
         }),
-        next_ms: state.next_ms,
+        next_ms: state.next_ms.map(u64::from),
         paused: state.paused.clone(),
         last_job: state.last_job.map(|job| job.0),
         last_superseded: jobs.superseded_job(name).is_some(),

@@ -98,6 +98,6 @@ fn to_wire((name, worker, running): (&str, &Worker, u32), skipped: Skipped) -> w
         quiet: worker.quiet,
         stopping: worker.stopping,
         running,
-        seen_at_ms: skipped.to_log(worker.seen_ms),
+        seen_at_ms: skipped.to_log(worker.seen_ms).0,
     }
 }

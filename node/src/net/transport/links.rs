@@ -29,7 +29,7 @@ use raftdeck_shared::{
         SentMessage, observation::What,
     },
 };
-use raftdeck_types::{duration::millis, round_trip::too_far_ms};
+use raftdeck_types::{Millis, duration::millis, round_trip::too_far_ms};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
@@ -144,7 +144,7 @@ impl Links {
             };
             let now = self.observer.now();
             Some(SentMessage {
-                at_ms: now.at_ms,
+                at_ms: now.at_ms.0,
                 logical: now.logical,
                 delay_ms: u32::try_from(self.timing.message_delay_ms + millis(fault_delay)).unwrap_or(u32::MAX),
                 lost: delivery == Delivery::Lost || self.faults.is_cut(NodeId(message.to)),
@@ -210,7 +210,7 @@ impl Links {
         let mut links = self.links.lock().expect("no holder panics");
         let link = links.entry(peer).or_default();
         let now = Instant::now();
-        let since_ms = link.recent_refusal().map_or_else(wall_ms, |refusal| refusal.problem.since_ms);
+        let since_ms = link.recent_refusal().map_or(wall_ms().0, |refusal| refusal.problem.since_ms);
         let warned_at = match &link.refusal {
             Some(refusal) if now - refusal.warned_at < WARN_INTERVAL => refusal.warned_at,
             _ => {
@@ -256,22 +256,21 @@ impl Links {
                 why.cause.remedy()
             );
         }
-        let since_ms =
-            link.problem.as_ref().map_or(wall_ms().saturating_sub(millis(failing_for)), |known| known.since_ms);
+        let since_ms = link.problem.as_ref().map_or((wall_ms() - Millis::from(failing_for)).0, |known| known.since_ms);
         link.problem = Some(Problem { since_ms, ..Kind::Cause(why.cause).problem(peer.0, detail) });
     }
 
     /// Marks the link as up. Reports a problem if its round trip is too long for the election timeout.
     pub(super) fn connected(&self, peer: NodeId, round_trip: Option<Duration>) {
-        let election_ms = self.timing.election_min_ms;
+        let election_ms = Millis(self.timing.election_min_ms);
         let mut problem = None;
-        if let Some(ms) = round_trip.map(|time| time.as_millis())
-            && ms >= too_far_ms(election_ms).into()
+        if let Some(ms) = round_trip.map(Millis::from)
+            && ms >= too_far_ms(election_ms)
         {
             let detail = format!("a round trip takes {ms} ms, and election_min_ms is {election_ms}");
             warn!(peer = peer.0, "{peer} is too far: {detail}; {}", ProblemCause::TooFar.remedy());
             problem =
-                Some(Problem { since_ms: wall_ms(), ..Kind::Cause(ProblemCause::TooFar).problem(peer.0, detail) });
+                Some(Problem { since_ms: wall_ms().0, ..Kind::Cause(ProblemCause::TooFar).problem(peer.0, detail) });
         }
         let mut links = self.links.lock().expect("no holder panics");
         let link = links.entry(peer).or_default();

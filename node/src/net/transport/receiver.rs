@@ -29,6 +29,7 @@ use raftdeck_shared::{
     },
 };
 use raftdeck_state_machine::LogFormat;
+use raftdeck_types::{LogTime, WallTime};
 use tokio::{
     net::TcpListener,
     sync::{oneshot, watch},
@@ -233,7 +234,7 @@ async fn read(
             continue;
         }
         links.record_contact(from, &batch.messages);
-        links.observer.merge(Moment { at_ms: batch.at_ms, logical: batch.logical });
+        links.observer.merge(Moment { at_ms: WallTime(batch.at_ms), logical: batch.logical });
         if low_disk != batch.low_disk {
             low_disk = batch.low_disk;
             for handle in handles {
@@ -245,7 +246,7 @@ async fn read(
                 Ok((group, envelope))
                     if (envelope.from, envelope.to) == (from, me) && group.position() < handles.len() =>
                 {
-                    handles[group.position()].deliver(envelope, batch.clock_ms).await;
+                    handles[group.position()].deliver(envelope, LogTime(batch.clock_ms)).await;
                 }
                 Ok(_) => links.refused(from, "it is for another group or node, or from another node"),
                 Err(why) => links.refused(from, why),

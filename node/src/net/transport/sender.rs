@@ -327,7 +327,8 @@ async fn send(
     let now = links.observer.now();
     let clock_ms = links.faults.clock(cluster_time::unix_ms());
     let low_disk = links.free_space.low();
-    let batch = wire::MessageBatch { messages, at_ms: now.at_ms, logical: now.logical, clock_ms, low_disk };
+    let batch =
+        wire::MessageBatch { messages, at_ms: now.at_ms.0, logical: now.logical, clock_ms: clock_ms.0, low_disk };
     frames.send(frame(Frame::Batch(batch))).await.map_err(|_| "the stream ended".into())
 }
 

@@ -94,6 +94,6 @@ pub(super) async fn store_witnessed(
         if let Ok(Err(error)) = writing.await {
             debug!("cannot store what the peers have flushed: {error}");
         }
-        tokio::time::sleep(Duration::from_millis(witnessed::WRITTEN_EVERY_MS)).await;
+        tokio::time::sleep(witnessed::WRITTEN_EVERY_MS.into()).await;
     }
 }

@@ -21,6 +21,7 @@ use raftdeck_shared::{
     wire::{BackupHeader, BackupSource},
 };
 use raftdeck_text::{count, now_ms};
+use raftdeck_types::WallTime;
 use serde::Serialize;
 
 use crate::backups::{
@@ -117,7 +118,7 @@ pub(super) fn run(export: &Export, to: Option<&Path>) -> Result<Outcome, Failure
                 }));
                 copy.clear();
                 copy = Directory::open(&temp_dir.path().join("copy"))?;
-                backup::make_empty(&copy, group, now_ms(), 0)?;
+                backup::make_empty(&copy, group, WallTime(now_ms()), 0)?;
                 let (sealed, header) = backup::seal(&copy)?;
                 (sealed, BackupHeader { source: BackupSource::None.into(), ..header })
             }

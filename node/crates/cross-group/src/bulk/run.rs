@@ -13,6 +13,7 @@ use raftdeck_shared::{
     query::Query,
     wire::{self, BulkReply},
 };
+use raftdeck_types::LogTime;
 use tokio::sync::watch;
 
 use super::{
@@ -93,9 +94,12 @@ impl<H: Host> BulkRun<H> {
             self.reply.finished = outcome.is_ok();
             self.steps.audit_end(outcome.is_ok()).await;
             match outcome {
-                Ok(()) => {
-                    Ok(BulkReply { done, skipped, started_at_ms: self.as_of.now_ms.unwrap_or(0), ..self.reply.clone() })
-                }
+                Ok(()) => Ok(BulkReply {
+                    done,
+                    skipped,
+                    started_at_ms: self.as_of.now.unwrap_or(LogTime::ZERO).0,
+                    ..self.reply.clone()
+                }),
                 Err(error) if self.has_sent_change => Err(PeerError::unknown(format!(
                     "{} stopped after at least {done} jobs: {}",
                     self.action, error.message
@@ -159,7 +163,7 @@ impl<H: Host> BulkRun<H> {
             only_blocked: false,
             action: self.request.action.clone(),
             query: self.request.query.clone(),
-            now_ms: *self.as_of.now_ms.get_or_insert(start.now_ms),
+            now: *self.as_of.now.get_or_insert(start.now),
             counted_at: self.as_of.applied.get(&group).copied(),
             before: JobId(u64::MAX),
             // Retry as many jobs per batch as the rate limit allows in a tenth of a second, but from 1 to 100.

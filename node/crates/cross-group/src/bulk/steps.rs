@@ -6,6 +6,8 @@ use futures_util::future::try_join_all;
 use raftdeck_jobs::{BulkStep, HistoryKind, Job, JobId, JobState, Op, Reply, RetryRefusal, Selection};
 use raftdeck_replica::{group::Replica, scheduler::Proposal};
 use raftdeck_shared::client::BulkAction;
+use raftdeck_state_machine::Skipped;
+use raftdeck_types::LogTime;
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -24,7 +26,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// A group's state before the action has taken a step in any group.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Start {
-    pub(super) now_ms: u64,
+    pub(super) now: LogTime,
     pub(super) applied: u64,
     pub(super) has_blocked_jobs: bool,
 }
@@ -45,9 +47,9 @@ impl PeerRequest for Begin {
         _: Option<&H::Caller>,
     ) -> Result<Self::Reply, PeerError> {
         group.read_barrier(0).await?;
-        let now_ms = host.unix_ms();
+        let now = host.unix_ms();
         let read = group.read_jobs(move |jobs, applied| Start {
-            now_ms,
+            now,
             applied,
             has_blocked_jobs: jobs.total_counts().get(JobState::Blocked) > 0,
         });
@@ -61,7 +63,7 @@ pub struct Select {
     /// The action and the query, exactly as given in the request.
     pub(super) action: String,
     pub(super) query: String,
-    pub(super) now_ms: u64,
+    pub(super) now: LogTime,
     /// The log index at which the jobs were counted, if the action is limited to that count.
     pub(super) counted_at: Option<u64>,
     /// The log index from [`Start`]. Jobs that were submitted or finished after it are excluded.
@@ -108,7 +110,7 @@ struct Selector {
 }
 
 impl Collector for Selector {
-    fn add(&mut self, job: &Job) -> ControlFlow<()> {
+    fn add(&mut self, job: &Job, _: Skipped) -> ControlFlow<()> {
         // Ignore jobs that were submitted or finished after the action began.
         let has_ended_later = job.state.is_final() && !job.is_unchanged_since(self.started_at, false);
         if job.submit_index > self.started_at || has_ended_later {
@@ -155,7 +157,7 @@ impl PeerRequest for Select {
             }
             host.sleep(POLL_INTERVAL).await;
         }
-        let search = Search { group, query: query.into(), now_ms: self.now_ms };
+        let search = Search { group, query: query.into(), now: self.now };
         let empty = Selector {
             limit: self.limit,
             counted_at: self.counted_at,

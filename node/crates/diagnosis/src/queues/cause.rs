@@ -4,6 +4,7 @@
 
 use raftdeck_jobs::{Activity, Backlog, FlowId, FlowSetbacks, Job, JobState, Presence, Rate, Series, Setback};
 use raftdeck_shared::wire::{Problem, problem::Fix};
+use raftdeck_types::Millis;
 
 use super::{
     SIGNIFICANT_COUNT,
@@ -85,10 +86,10 @@ impl<'a> Cause<'a> {
     pub(super) fn describe(&self, work: &DueWork<'_>, trend: &Trend) -> Problem {
         match self {
             Cause::Waiting(backlog, obstacle) if obstacle.blocks_all_jobs() => {
-                Problem { since_ms: work.stalled_since_ms(*backlog), ..backlog_problem(work, *backlog, obstacle) }
+                Problem { since_ms: work.stalled_since_ms(*backlog).0, ..backlog_problem(work, *backlog, obstacle) }
             }
             Cause::Waiting(backlog, obstacle) => {
-                let mut problem = Problem { since_ms: trend.since_ms, ..backlog_problem(work, *backlog, obstacle) };
+                let mut problem = Problem { since_ms: trend.since_ms.0, ..backlog_problem(work, *backlog, obstacle) };
                 let latest = trend.latest();
                 if latest.rise > 0.0 {
                     let [arrive, complete] =
@@ -103,7 +104,7 @@ impl<'a> Cause<'a> {
                 problem
             }
             Cause::Retried(RetriedJob { job, since_ms, .. }) => with_skipped_runs(
-                Problem { since_ms: *since_ms, last_ms: 0, job: job.id.0, ..retry_problem(work, job) },
+                Problem { since_ms: since_ms.0, last_ms: 0, job: job.id.0, ..retry_problem(work, job) },
                 job,
                 work,
             ),
@@ -125,7 +126,7 @@ fn backlog_problem(work: &DueWork<'_>, backlog: Backlog<'_>, obstacle: &Obstacle
         Obstacle::Paused => for_queue(Kind::Paused),
         Obstacle::RunningLimit(limit) => with_doubled_limit(Fix::RaiseRunning, *limit, for_queue(Kind::Throttled)),
         Obstacle::RateLimit(rate) => Problem {
-            fix_period_ms: rate.period_ms,
+            fix_period_ms: rate.period_ms.0,
             ..with_doubled_limit(Fix::RaiseRate, rate.jobs, for_queue(Kind::Throttled))
         },
         Obstacle::QuietWorker(worker) => {
@@ -178,7 +179,7 @@ pub(super) fn failing_worker(inspection: Inspection<'_>, flow: &FlowId, activity
     let is_to_blame = |series: &&Series| {
         series.count >= 2 * SIGNIFICANT_COUNT
             && series.completed_meanwhile() >= SIGNIFICANT_COUNT
-            && !series.has_ended(inspection.now_ms)
+            && !series.has_ended(inspection.now)
     };
     let series = activity.losses.suspects().find(is_to_blame)?;
     let worker = series.worker.as_ref()?;
@@ -189,8 +190,8 @@ pub(super) fn failing_worker(inspection: Inspection<'_>, flow: &FlowId, activity
     Some(Problem {
         worker: worker.to_string(),
         fix: fix.into(),
-        since_ms: series.first_ms,
-        last_ms: series.last_ms,
+        since_ms: series.first_ms.0,
+        last_ms: series.last_ms.0,
         critical: Some(false),
         ..flow_problem(Kind::WorkerFailing, flow, detail)
     })
@@ -214,7 +215,7 @@ fn stuck_run_problem(work: &DueWork<'_>, run: &LongRun<'_>) -> Problem {
     let detail = match symptom {
         Symptom::Overruns => {
             let detail = format!("job {} takes longer than the schedule's interval", job.id);
-            return Problem { since_ms, ..flow_problem(Kind::Backlog, work.flow, detail) };
+            return Problem { since_ms: since_ms.0, ..flow_problem(Kind::Backlog, work.flow, detail) };
         }
         Symptom::IgnoresCancel => format!("job {} is stuck on {worker}, and ignores its cancel", job.id),
         Symptom::NoProgress => {
@@ -228,7 +229,12 @@ fn stuck_run_problem(work: &DueWork<'_>, run: &LongRun<'_>) -> Problem {
             )
         }
     };
-    Problem { since_ms, job: job.id.0, worker: worker.to_string(), ..flow_problem(Kind::JobStuck, work.flow, detail) }
+    Problem {
+        since_ms: since_ms.0,
+        job: job.id.0,
+        worker: worker.to_string(),
+        ..flow_problem(Kind::JobStuck, work.flow, detail)
+    }
 }
 
 /// Adds the schedule's name and skipped runs to a problem, if the job is blocking its schedule.
@@ -248,7 +254,7 @@ fn format_rate(per_second: f64) -> String {
     if per_second < 0.1 { format!("{:.1}/min", 60.0 * per_second) } else { format!("{per_second:.1}/s") }
 }
 
-fn format_duration(ms: u64) -> String {
+fn format_duration(Millis(ms): Millis) -> String {
     match ms {
         ..1_000 => format!("{ms} ms"),
         1_000..10_000 => format!("{:.1} s", ms as f64 / 1000.0),

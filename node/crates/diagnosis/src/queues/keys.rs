@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use raftdeck_jobs::{JobState, Name, Rate};
 use raftdeck_shared::wire::Problem;
+use raftdeck_types::LogTime;
 
 use super::{
     WATCHED_MAX,
@@ -27,16 +28,16 @@ pub(super) struct HeldJobs(BTreeMap<Name, LatenessTracker>);
 impl HeldJobs {
     /// Samples each queue's held jobs, and returns the problems. `known` has the problems reported so far.
     pub(super) fn examine(&mut self, inspection: Inspection<'_>, known: &[Problem]) -> Vec<Problem> {
-        let Inspection { jobs, now_ms, .. } = inspection;
+        let Inspection { jobs, now, .. } = inspection;
         let mut before = std::mem::take(&mut self.0);
         let mut problems = Vec::new();
         let all = jobs.held_by_keys().take(VISITED_MAX).filter(|(_, held)| *held >= HELD_JOBS_MIN);
         for (queue, held) in all.take(WATCHED_MAX) {
             // Count all finished jobs as progress, since any outcome lets the key's next job start.
-            let sample = Sample { at_ms: now_ms, unfinished: held, completed: jobs.queue_counts(queue).finished() };
+            let sample = Sample { at_ms: now, unfinished: held, completed: jobs.queue_counts(queue).finished() };
             let known = known.iter().find(|known| *queue == known.queue && Kind::of(known) == Kind::HeldByKeys);
-            let since_ms = known.map_or(now_ms, |known| known.since_ms);
-            let new = || LatenessTracker { trend: Trend::new(sample, since_ms), drained_ms: 0 };
+            let since_ms = known.map_or(now, |known| LogTime(known.since_ms));
+            let new = || LatenessTracker { trend: Trend::new(sample, since_ms), drained_ms: LogTime::ZERO };
             let mut tracker = before.remove(queue).unwrap_or_else(new);
             tracker.trend.add(sample);
 
@@ -45,7 +46,7 @@ impl HeldJobs {
             let throttled = if input.rate_limit.is_some() { ", throttled by a rate limit" } else { "" };
             let detail = format!("{held} jobs wait behind their ordering keys{throttled}");
             problems.extend(tracker.evaluate(input).map(|severity| Problem {
-                since_ms: tracker.trend.since_ms,
+                since_ms: tracker.trend.since_ms.0,
                 critical: Some(severity == Severity::Critical),
                 ..queue_problem(Kind::HeldByKeys, queue, "", detail)
             }));
@@ -75,14 +76,14 @@ fn input(inspection: Inspection<'_>, queue: &str, held: u64, trend: &Trend) -> L
     let max_wait_ms = inspection.max_wait_ms(queue);
     let waited_ms = inspection.age_ms(trend.since_ms);
     // At the recent completion rate, clearing the held jobs would take at least the maximum wait.
-    let needs_too_long = 1000.0 * held as f64 * latest.seconds >= max_wait_ms as f64 * latest.completions;
+    let needs_too_long = 1000.0 * held as f64 * latest.seconds >= max_wait_ms.0 as f64 * latest.completions;
     // Nothing finishes or runs, no rate limit explains that, and every available job is held.
     let is_blocked = latest.completions == 0.0
         && rate_limit.is_none()
         && counts.get(JobState::Running) == 0
         && counts.get(JobState::Available) == held;
     LatenessInput {
-        now_ms: inspection.now_ms,
+        now: inspection.now,
         max_wait_ms,
         age_ms: waited_ms,
         overdue: (waited_ms >= max_wait_ms && needs_too_long).then_some(Severity::Critical),

@@ -5,6 +5,7 @@
 //! leases expires.
 
 use raftdeck_jobs::{Rate, Setback};
+use raftdeck_types::{LogTime, Millis};
 
 use super::{
     SIGNIFICANT_COUNT,
@@ -28,10 +29,10 @@ const LONE_RUN_FACTOR: u64 = 4;
 
 #[derive(Clone, Copy, Default)]
 pub(super) struct LatenessInput {
-    pub(super) now_ms: u64,
-    pub(super) max_wait_ms: u64,
+    pub(super) now: LogTime,
+    pub(super) max_wait_ms: Millis,
     /// The age of the oldest job.
-    pub(super) age_ms: u64,
+    pub(super) age_ms: Millis,
     /// The severity, if any of the work is older than the maximum wait.
     pub(super) overdue: Option<Severity>,
     pub(super) is_stalled: bool,
@@ -46,42 +47,42 @@ pub(super) struct LatenessTracker {
     pub(super) trend: Trend,
     /// When the work was last draining. For one maximum wait after that, we ignore the work's age, as more batches of
     /// jobs may arrive.
-    pub(super) drained_ms: u64,
+    pub(super) drained_ms: LogTime,
 }
 
 impl LatenessTracker {
     pub(super) fn new(work: &DueWork<'_>) -> LatenessTracker {
-        let now_ms = work.inspection.now_ms;
+        let now = work.inspection.now;
         // An old backlog that a new leader finds may be draining. After a restart, we don't even know its last start.
         let is_old = work.backlog_age_ms() >= IDLE_MS;
         LatenessTracker {
-            trend: Trend::new(work.sample(), now_ms - work.backlog_age_ms()),
-            drained_ms: if is_old { work.last_start_ms().unwrap_or(now_ms) } else { 0 },
+            trend: Trend::new(work.sample(), now - work.backlog_age_ms()),
+            drained_ms: if is_old { work.last_start_ms().unwrap_or(now) } else { LogTime::ZERO },
         }
     }
 
     /// Returns the severity if the work is late, and `None` otherwise.
     pub(super) fn evaluate(&mut self, input: LatenessInput) -> Option<Severity> {
-        let LatenessInput { now_ms, max_wait_ms, age_ms, overdue, is_stalled, rate_limit, is_reported } = input;
+        let LatenessInput { now, max_wait_ms, age_ms, overdue, is_stalled, rate_limit, is_reported } = input;
         let severity = overdue.unwrap_or(Severity::Warning);
         if is_stalled {
             return Some(severity);
         }
-        if max_wait_ms == u64::MAX {
+        if max_wait_ms == Millis::MAX {
             return None;
         }
         if self.trend.falls_behind(age_ms, max_wait_ms, rate_limit) {
             return Some(severity);
         }
         if self.trend.drains(rate_limit) || (!is_reported && self.trend.may_drain(rate_limit)) {
-            self.drained_ms = now_ms;
+            self.drained_ms = now;
             // Keep a reported problem open, as a warning, until the work has caught up.
             return is_reported.then_some(Severity::Warning);
         }
         // The work is not draining. Overdue work is late unless it was draining recently. If nothing is overdue, a
         // reported problem stays open until completions keep up with arrivals.
         let is_late = match overdue {
-            Some(_) => is_reported || now_ms.saturating_sub(self.drained_ms) >= max_wait_ms,
+            Some(_) => is_reported || now - self.drained_ms >= max_wait_ms,
             None => is_reported && !self.trend.keeps_up(),
         };
         is_late.then_some(severity)
@@ -90,10 +91,10 @@ impl LatenessTracker {
 
 impl LatenessInput {
     pub(super) fn new(work: &DueWork<'_>, cause: &Cause<'_>, trend: &Trend, is_reported: bool) -> LatenessInput {
-        let retried_ms = work.oldest_retried().first().map_or(0, |retried| retried.age_ms);
-        let silent_ms = work.overdue_runs().next().map_or(0, |run| work.inspection.age_ms(run.since_ms));
+        let retried_ms = work.oldest_retried().first().map_or(Millis::ZERO, |retried| retried.age_ms);
+        let silent_ms = work.overdue_runs().next().map_or(Millis::ZERO, |run| work.inspection.age_ms(run.since_ms));
         LatenessInput {
-            now_ms: work.inspection.now_ms,
+            now: work.inspection.now,
             max_wait_ms: work.max_wait_ms(),
             age_ms: work.backlog_age_ms().max(retried_ms).max(silent_ms),
             overdue: overdue(work),
@@ -121,12 +122,12 @@ fn overdue(work: &DueWork<'_>) -> Option<Severity> {
     let skipped_ms = blocking_jobs
         .filter_map(|job| Some(inspection.age_ms(SkippedRuns::blocked_by(job, inspection)?.first_ms)))
         .max();
-    let has_waited_too_long = work.backlog_age_ms().max(skipped_ms.unwrap_or(0)) >= max_wait_ms;
+    let has_waited_too_long = work.backlog_age_ms().max(skipped_ms.unwrap_or(Millis::ZERO)) >= max_wait_ms;
     let many_keep_failing = overdue_retries >= SIGNIFICANT_COUNT && !only_snooze;
     if has_waited_too_long || many_keep_failing {
         return Some(Severity::Critical);
     }
-    let lone_run_ms = max_wait_ms.saturating_mul(LONE_RUN_FACTOR);
+    let lone_run_ms = LONE_RUN_FACTOR * max_wait_ms;
     let has_long_run = work.overdue_runs().count() as u64 >= SIGNIFICANT_COUNT
         || runs.iter().any(|run| run.symptom == Symptom::Overruns || inspection.age_ms(run.since_ms) >= lone_run_ms);
     (overdue_retries > 0 || has_long_run).then_some(Severity::Warning)
@@ -137,7 +138,7 @@ fn is_stalled(work: &DueWork<'_>, cause: &Cause<'_>, trend: &Trend) -> bool {
     let inspection = work.inspection;
     let max_wait_ms = work.max_wait_ms();
     let allowed_ms = max_wait_ms / STALL_DIVISOR;
-    let without_completion_ms = |since_ms: u64| inspection.age_ms(since_ms.max(work.last_completion_ms()));
+    let without_completion_ms = |since_ms: LogTime| inspection.age_ms(since_ms.max(work.last_completion_ms()));
     match cause {
         Cause::Waiting(backlog, obstacle) => {
             let stalled_ms = inspection.age_ms(work.stalled_since_ms(*backlog));

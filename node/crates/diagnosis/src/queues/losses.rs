@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use raftdeck_jobs::{Activity, DiscardReason, Discards, FlowId, JobId, Jobs};
 use raftdeck_shared::wire::Problem;
+use raftdeck_types::{LogTime, Millis};
 
 use super::{cause, flow_of};
 use crate::{kind::Kind, waiting::Inspection};
@@ -13,7 +14,7 @@ use crate::{kind::Kind, waiting::Inspection};
 const CRITICAL_ONE_IN: u64 = 100;
 
 /// How long we keep reporting a loss if we cannot tell how often it recurs.
-const LOSS_REPORTED_FOR_MS: u64 = 120_000;
+const LOSS_REPORTED_FOR_MS: Millis = Millis(120_000);
 
 #[derive(Debug, Default)]
 pub(super) struct LossDetector {
@@ -75,7 +76,7 @@ impl LossDetector {
 
 /// Reports a flow that is discarding more jobs than its queue tolerates.
 fn discards(inspection: Inspection<'_>, flow: &FlowId, activity: &Activity) -> Option<Problem> {
-    let is_ongoing = |discards: &&Discards| !discards.series.is_over(activity.completed, inspection.now_ms);
+    let is_ongoing = |discards: &&Discards| !discards.series.is_over(activity.completed, inspection.now);
     let Discards { series, reason, .. } = activity.losses.excessive_discards().find(is_ongoing)?;
     let finished = series.count + series.completed_meanwhile();
     let describe_discards = |one: &str, many: &str| {
@@ -95,8 +96,8 @@ fn discards(inspection: Inspection<'_>, flow: &FlowId, activity: &Activity) -> O
     let completed_before = series.completed_before().min(CRITICAL_ONE_IN);
     Some(Problem {
         critical: Some(series.count * CRITICAL_ONE_IN >= finished + completed_before),
-        since_ms: series.first_ms,
-        last_ms: series.last_ms,
+        since_ms: series.first_ms.0,
+        last_ms: series.last_ms.0,
         job: series.last_job.0,
         ..problem
     })
@@ -114,11 +115,11 @@ fn lost_workers(inspection: Inspection<'_>, flow: &FlowId, activity: &Activity) 
         let detail = format!("workers keep getting lost: {} times, last {worker}", series.count);
         Problem {
             worker: worker.to_owned(),
-            last_ms: series.last_ms,
+            last_ms: series.last_ms.0,
             ..cause::flow_problem(Kind::WorkerLost, flow, detail)
         }
     });
-    Some(Problem { since_ms: series.first_ms, critical: Some(false), ..problem })
+    Some(Problem { since_ms: series.first_ms.0, critical: Some(false), ..problem })
 }
 
 /// Returns whether a schedule is unpaused and has run. A schedule without a last job was removed and added again.
@@ -134,7 +135,7 @@ fn lost_runs(jobs: &Jobs) -> impl Iterator<Item = Problem> {
         let flow = FlowId { queue: schedule.job.queue.clone(), handler: schedule.job.handler.clone() };
         let tolerates_none = jobs.queue_limits(&flow.queue).max_discarded_ppm.unwrap_or(0) == 0;
         tolerates_none
-            .then(|| Problem { since_ms: lost.first_ms, ..cause::failing_schedule(&flow, name, lost.last_job.0) })
+            .then(|| Problem { since_ms: lost.first_ms.0, ..cause::failing_schedule(&flow, name, lost.last_job.0) })
     })
 }
 
@@ -143,12 +144,12 @@ fn lost_runs(jobs: &Jobs) -> impl Iterator<Item = Problem> {
 #[derive(Debug)]
 struct Inherited {
     problem: Problem,
-    at_ms: u64,
+    at_ms: LogTime,
 }
 
 impl Inherited {
-    fn new(Inspection { now_ms, .. }: Inspection<'_>, problem: &Problem) -> Inherited {
-        Inherited { problem: Problem { node: 0, ..problem.clone() }, at_ms: now_ms }
+    fn new(Inspection { now, .. }: Inspection<'_>, problem: &Problem) -> Inherited {
+        Inherited { problem: Problem { node: 0, ..problem.clone() }, at_ms: now }
     }
 
     /// Returns whether the problem should stay open, because we have no evidence that it has ended.
@@ -160,7 +161,7 @@ impl Inherited {
         match Kind::of(&self.problem) {
             Kind::ScheduleFailing => is_active(jobs, schedule) && !jobs.has_schedule_completed(schedule),
             // A problem without `last_ms` is about late work, which we can detect again from the jobs themselves.
-            _ if *last_ms == 0 || jobs.is_dismissed(queue, JobId(*job), *last_ms) => false,
+            _ if *last_ms == 0 || jobs.is_dismissed(queue, JobId(*job), LogTime(*last_ms)) => false,
             Kind::HandlerFailing | Kind::JobsDiscarded => {
                 completed == 0 || (completed < super::SIGNIFICANT_COUNT && age_ms < LOSS_REPORTED_FOR_MS)
             }

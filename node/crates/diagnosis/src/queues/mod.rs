@@ -21,6 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use raftdeck_jobs::{FlowId, JobState, Jobs, LaneId};
 use raftdeck_shared::wire::{Problem, problem::Fix};
+use raftdeck_types::LogTime;
 
 pub use self::report::REPORTED_MAX;
 use self::{
@@ -75,7 +76,7 @@ struct Flow {
     /// The limit that the queue recently reached. A throttled queue briefly has room after each job, so we keep this.
     limit: Option<Obstacle>,
     /// When a queue or key limit last held the jobs back.
-    limited_ms: u64,
+    limited_ms: LogTime,
 }
 
 impl Scan {
@@ -166,7 +167,7 @@ impl Flow {
         // A restart forgets the last start, so we don't know how long these jobs have been stalled.
         let was_served = work.inspection.jobs.queue_counts(&work.flow.queue).get(JobState::Completed) > 0;
         let is_last_start_unknown = was_served && !work.inspection.jobs.has_activity(&work.flow.queue);
-        let limited_ms = if work.has_key_rate() || is_last_start_unknown { work.inspection.now_ms } else { 0 };
+        let limited_ms = if work.has_key_rate() || is_last_start_unknown { work.inspection.now } else { LogTime::ZERO };
         Flow { tracker: LatenessTracker::new(work), limit: None, limited_ms }
     }
 
@@ -176,19 +177,19 @@ impl Flow {
         let inspection = work.inspection;
         if let Some(limit) = inspection.reached_limit(&work.flow.queue) {
             self.limit = Some(limit);
-            self.limited_ms = inspection.now_ms;
+            self.limited_ms = inspection.now;
         } else if inspection.age_ms(self.limited_ms) >= IDLE_MS {
             self.limit = None;
         }
         // With a per-key rate limit, the limit is the bottleneck as long as recent completions cover the waiting jobs.
         if work.has_key_rate() && work.waiting() as f64 <= self.tracker.trend.latest().completions {
-            self.limited_ms = inspection.now_ms;
+            self.limited_ms = inspection.now;
         }
         if work.backlog_age_ms() >= BACKLOG_FROM_MS {
             return true;
         }
         // There is no backlog yet. Reset its start time, since a flow may have a few retries at all times.
-        self.tracker.trend.since_ms = inspection.now_ms;
+        self.tracker.trend.since_ms = inspection.now;
         work.setbacks.is_some() || !work.runs.is_empty()
     }
 

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use raftdeck_jobs::{FlowId, HistoryKind, Job, JobId, Name};
 use raftdeck_shared::wire::Problem;
+use raftdeck_types::LogTime;
 
 use super::{lateness::STALL_DIVISOR, report::VISITED_MAX, work::SkippedRuns};
 use crate::{
@@ -24,7 +25,7 @@ pub(super) struct RunScanner {
     /// The long runs that the last step found.
     long: BTreeSet<JobId>,
     /// Each job's latest progress, and when we first saw it.
-    reports: BTreeMap<JobId, (ProgressMark, u64)>,
+    reports: BTreeMap<JobId, (ProgressMark, LogTime)>,
 }
 
 /// A summary of a job's progress, by which we notice when it changes.
@@ -40,7 +41,7 @@ pub(super) struct LongRun<'a> {
     pub(super) job: &'a Job,
     pub(super) worker: &'a Name,
     /// When the job started, last made progress, or was asked to cancel.
-    pub(super) since_ms: u64,
+    pub(super) since_ms: LogTime,
     pub(super) symptom: Symptom,
 }
 
@@ -71,7 +72,7 @@ impl RunScanner {
 
         let mut found = Vec::new();
         for job in visited.into_iter().filter_map(|id| jobs.running(id)) {
-            found.extend(self.examine(inspection, job, reported.get(&job.id).copied()));
+            found.extend(self.examine(inspection, job, reported.get(&job.id).copied().map(LogTime)));
         }
         found.sort_by_key(|run| run.since_ms);
         self.long = found.iter().map(|run| run.job.id).collect();
@@ -83,7 +84,12 @@ impl RunScanner {
     }
 
     /// Checks one running job. `known_ms` is the start time of an existing problem about this job, if any.
-    fn examine<'a>(&mut self, inspection: Inspection<'_>, job: &'a Job, known_ms: Option<u64>) -> Option<LongRun<'a>> {
+    fn examine<'a>(
+        &mut self,
+        inspection: Inspection<'_>,
+        job: &'a Job,
+        known_ms: Option<LogTime>,
+    ) -> Option<LongRun<'a>> {
         let lease = job.lease.as_ref().filter(|lease| inspection.age_ms(lease.claimed_at_ms) >= IDLE_MS)?;
         let started_ms = lease.claimed_at_ms;
         let run = |symptom, since_ms| LongRun { job, worker: &lease.worker, since_ms, symptom };
@@ -95,8 +101,8 @@ impl RunScanner {
         let max_wait_ms = inspection.max_wait_ms(&job.queue);
         let timeout_ms = job.timeout_ms.or_else(|| inspection.executors.timeouts_ms.get(job.handler.as_str()).copied());
         if timeout_ms.is_none_or(|timeout_ms| inspection.age_ms(started_ms) > timeout_ms) {
-            let progress_ms = self.last_progress_ms(job, known_ms.unwrap_or(inspection.now_ms), inspection.now_ms);
-            let since_ms = started_ms.max(progress_ms.unwrap_or(0));
+            let progress_ms = self.last_progress_ms(job, known_ms.unwrap_or(inspection.now), inspection.now);
+            let since_ms = started_ms.max(progress_ms.unwrap_or(LogTime::ZERO));
             if inspection.age_ms(since_ms) >= max_wait_ms / STALL_DIVISOR {
                 return Some(run(Symptom::NoProgress, since_ms));
             }
@@ -107,16 +113,16 @@ impl RunScanner {
 
     /// Returns when we first saw a job's current progress, since progress has no timestamp. If we have not seen the job
     /// before, we assume `first_ms`.
-    fn last_progress_ms(&mut self, job: &Job, first_ms: u64, now_ms: u64) -> Option<u64> {
+    fn last_progress_ms(&mut self, job: &Job, first_ms: LogTime, now: LogTime) -> Option<LogTime> {
         let progress = job.options.progress()?;
         let mark =
             ProgressMark { done: progress.done, steps: progress.steps.len(), last_line: progress.log.last().cloned() };
         let seen_ms = match self.reports.get(&job.id) {
             Some((last, seen_ms)) if *last == mark => *seen_ms,
-            Some(_) => now_ms,
+            Some(_) => now,
             None if self.reports.len() < VISITED_MAX => first_ms,
             // We have no room to track this job, so assume that it is making progress.
-            None => return Some(now_ms),
+            None => return Some(now),
         };
         self.reports.insert(job.id, (mark, seen_ms));
         Some(seen_ms)

@@ -3,15 +3,16 @@
 use std::collections::VecDeque;
 
 use raftdeck_jobs::Rate;
+use raftdeck_types::{LogTime, Millis};
 
 use super::SIGNIFICANT_COUNT;
 
-const SAMPLE_MS: u64 = 5_000;
+const SAMPLE_MS: Millis = Millis(5_000);
 
 /// The windows over which we measure changes. The longer ones are for queues with few jobs.
-const SHORT_MS: u64 = 45_000;
-const MEDIUM_MS: u64 = 90_000;
-const LONG_MS: u64 = 300_000;
+const SHORT_MS: Millis = Millis(45_000);
+const MEDIUM_MS: Millis = Millis(90_000);
+const LONG_MS: Millis = Millis(300_000);
 
 /// A count of random arrivals varies by about its square root. A change is significant if it is this many times larger.
 const GROWTH_DEVIATIONS: f64 = 2.5;
@@ -22,7 +23,7 @@ const DRAIN_SECONDS_MAX: f64 = 86_400.0;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Sample {
-    pub(super) at_ms: u64,
+    pub(super) at_ms: LogTime,
     pub(super) unfinished: u64,
     /// The number of jobs that have completed so far.
     pub(super) completed: u64,
@@ -40,7 +41,7 @@ pub(super) struct Interval {
 impl Interval {
     fn between(from: &Sample, to: &Sample) -> Interval {
         Interval {
-            seconds: to.at_ms.saturating_sub(from.at_ms).max(1) as f64 / 1000.0,
+            seconds: (to.at_ms - from.at_ms).max(Millis(1)).0 as f64 / 1000.0,
             rise: to.unfinished as f64 - from.unfinished as f64,
             completions: to.completed.saturating_sub(from.completed) as f64,
         }
@@ -50,7 +51,7 @@ impl Interval {
     /// bursts, which may be hours apart.
     fn at_rate(self, limit: Option<Rate>) -> Interval {
         let Some(rate) = limit else { return self };
-        let completions = f64::from(rate.jobs) * 1000.0 * self.seconds / rate.period_ms as f64;
+        let completions = f64::from(rate.jobs) * 1000.0 * self.seconds / rate.period_ms.0 as f64;
         Interval { rise: self.arrivals() - completions, completions, ..self }
     }
 
@@ -65,11 +66,11 @@ pub(super) struct Trend {
     samples: VecDeque<Sample>,
     now: Sample,
     /// When the backlog began, or last shrank.
-    pub(super) since_ms: u64,
+    pub(super) since_ms: LogTime,
 }
 
 impl Trend {
-    pub(super) fn new(first: Sample, since_ms: u64) -> Trend {
+    pub(super) fn new(first: Sample, since_ms: LogTime) -> Trend {
         Trend { samples: [first].into(), now: first, since_ms }
     }
 
@@ -87,12 +88,12 @@ impl Trend {
     }
 
     /// Returns the newest sample that is at least `ms` old.
-    fn sample_ago(&self, ms: u64) -> Option<&Sample> {
-        self.samples.iter().rfind(|sample| self.now.at_ms.saturating_sub(sample.at_ms) >= ms)
+    fn sample_ago(&self, ms: Millis) -> Option<&Sample> {
+        self.samples.iter().rfind(|sample| self.now.at_ms - sample.at_ms >= ms)
     }
 
     /// Returns the interval covering the last `ms`, or all samples if they do not reach back that far.
-    fn last(&self, ms: u64) -> Interval {
+    fn last(&self, ms: Millis) -> Interval {
         Interval::between(self.sample_ago(ms).unwrap_or(&self.samples[0]), &self.now)
     }
 
@@ -101,16 +102,16 @@ impl Trend {
     }
 
     /// Splits the last `span_ms` into three intervals. Returns `None` if the samples do not reach back that far.
-    fn thirds(&self, span_ms: u64, limit: Option<Rate>) -> Option<[Interval; 3]> {
+    fn thirds(&self, span_ms: Millis, limit: Option<Rate>) -> Option<[Interval; 3]> {
         let bounds =
-            [self.sample_ago(span_ms)?, self.sample_ago(span_ms / 3 * 2)?, self.sample_ago(span_ms / 3)?, &self.now];
+            [self.sample_ago(span_ms)?, self.sample_ago(2 * (span_ms / 3))?, self.sample_ago(span_ms / 3)?, &self.now];
         Some([0, 1, 2].map(|third| Interval::between(bounds[third], bounds[third + 1]).at_rate(limit)))
     }
 
     /// Returns the whole window if the backlog rose in each third of it, so that a single bulk submit does not count as
     /// growth. Each third must account for over a tenth of the rise. With `needs_completions`, jobs must also have
     /// completed in each third.
-    fn growth(&self, span_ms: u64, limit: Option<Rate>, needs_completions: bool) -> Option<Interval> {
+    fn growth(&self, span_ms: Millis, limit: Option<Rate>, needs_completions: bool) -> Option<Interval> {
         let window = self.last(span_ms).at_rate(limit);
         let rises = |third: &Interval| {
             third.rise > window.rise.max(0.0) / 10.0 && (third.completions > 0.0 || !needs_completions)
@@ -124,13 +125,13 @@ impl Trend {
 
     /// Returns whether jobs keep arriving faster than they complete, to a degree that threatens the maximum wait.
     /// `age_ms` is the age of the oldest job.
-    pub(super) fn falls_behind(&self, age_ms: u64, max_wait_ms: u64, limit: Option<Rate>) -> bool {
+    pub(super) fn falls_behind(&self, age_ms: Millis, max_wait_ms: Millis, limit: Option<Rate>) -> bool {
         [SHORT_MS, MEDIUM_MS, LONG_MS].into_iter().any(|span_ms| {
             let Some(window) = self.growth(span_ms, limit, true) else { return false };
             let unfinished = self.now.unfinished as f64;
             let is_significant = window.rise > GROWTH_DEVIATIONS * (window.arrivals() + window.completions).sqrt();
             // At this completion rate, clearing the backlog would take at least the maximum wait.
-            let needs_too_long = 1000.0 * unfinished * window.seconds / window.completions >= max_wait_ms as f64;
+            let needs_too_long = 1000.0 * unfinished * window.seconds / window.completions >= max_wait_ms.0 as f64;
             if span_ms == SHORT_MS {
                 // This may be an import that is about to end, so only judge the backlog's current size.
                 return is_significant && needs_too_long;
@@ -162,7 +163,7 @@ impl Trend {
     }
 
     /// Returns whether the backlog shrank significantly over the last `span_ms`, and fast enough to be gone in a day.
-    fn has_shrunk(&self, span_ms: u64) -> bool {
+    fn has_shrunk(&self, span_ms: Millis) -> bool {
         let interval = self.last(span_ms);
         // In a quiet queue, a short interval may happen to have no arrivals.
         let arrivals = interval.arrivals().max(self.latest().arrivals().min(1.0));

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use raftdeck_jobs::{Activity, Backlog, Fire, FlowId, FlowSetbacks, Job, Name, Setback};
+use raftdeck_types::{LogTime, Millis};
 
 use super::{
     SIGNIFICANT_COUNT,
@@ -15,7 +16,7 @@ use super::{
 use crate::waiting::Inspection;
 
 /// Available jobs count as a backlog once the oldest has waited this long.
-pub(super) const BACKLOG_FROM_MS: u64 = 2_000;
+pub(super) const BACKLOG_FROM_MS: Millis = Millis(2_000);
 
 /// Maximum number of backlogs (one per set of labels) that we measure for a flow.
 const BACKLOGS_MAX: usize = 32;
@@ -31,24 +32,24 @@ pub(super) struct DueWork<'a> {
     /// The flow's long runs, oldest first.
     pub(super) runs: &'a [LongRun<'a>],
     /// When a limit last held these jobs back.
-    pub(super) limited_ms: u64,
+    pub(super) limited_ms: LogTime,
     /// Whether the flow was late in the last step, or under the previous leader.
     pub(super) was_late: bool,
 }
 
 pub(super) struct RetriedJob {
     pub(super) job: Arc<Job>,
-    pub(super) since_ms: u64,
+    pub(super) since_ms: LogTime,
     /// How long the job has been due. A running attempt is not counted until it has failed. Time spent waiting for a
     /// rate limit is not counted either, unless all attempts fail.
-    pub(super) age_ms: u64,
+    pub(super) age_ms: Millis,
 }
 
 /// The runs that a schedule has skipped because its last job has not finished.
 pub(super) struct SkippedRuns {
     pub(super) schedule: Name,
     pub(super) runs: u64,
-    pub(super) first_ms: u64,
+    pub(super) first_ms: LogTime,
 }
 
 impl SkippedRuns {
@@ -84,7 +85,7 @@ impl<'a> DueWork<'a> {
             backlogs: jobs.backlogs_of(flow).take(BACKLOGS_MAX).collect(),
             setbacks: jobs.setbacks_of(flow),
             runs: runs.get(flow).map_or(&[], Vec::as_slice),
-            limited_ms: 0,
+            limited_ms: LogTime::ZERO,
             was_late: false,
         }
     }
@@ -114,11 +115,11 @@ impl<'a> DueWork<'a> {
     pub(super) fn sample(&self) -> Sample {
         let completed = self.activity.map_or(0, |activity| activity.completed);
         // Include held jobs. Each completion admits the key's next job, so the flow alone would never seem to drain.
-        Sample { at_ms: self.inspection.now_ms, unfinished: self.jobs() + self.held(), completed }
+        Sample { at_ms: self.inspection.now, unfinished: self.jobs() + self.held(), completed }
     }
 
-    pub(super) fn backlog_age_ms(&self) -> u64 {
-        self.backlogs.iter().map(|backlog| self.inspection.age_ms(backlog.oldest_ms)).max().unwrap_or(0)
+    pub(super) fn backlog_age_ms(&self) -> Millis {
+        self.backlogs.iter().map(|backlog| self.inspection.age_ms(backlog.oldest_ms)).max().unwrap_or(Millis::ZERO)
     }
 
     /// Returns the few jobs with setbacks that have been due for the longest.
@@ -130,11 +131,11 @@ impl<'a> DueWork<'a> {
             if job.lease.is_some() && job.setback() == Some(Setback::LostWorker) && job.lost_attempts() == 1 {
                 return None;
             }
-            let mut until_ms = job.lease.as_ref().map_or(self.inspection.now_ms, |lease| lease.claimed_at_ms);
+            let mut until_ms = job.lease.as_ref().map_or(self.inspection.now, |lease| lease.claimed_at_ms);
             if self.inspection.jobs.queue_limits(&job.queue).has_rate() && !self.all_attempts_fail() {
                 until_ms = until_ms.min(job.run_at_ms);
             }
-            Some(RetriedJob { job, since_ms, age_ms: until_ms.saturating_sub(since_ms) })
+            Some(RetriedJob { job, since_ms, age_ms: until_ms - since_ms })
         });
         retried.collect()
     }
@@ -153,22 +154,22 @@ impl<'a> DueWork<'a> {
         self.inspection.jobs.queue_limits(&self.flow.queue).rate_per_key.is_some()
     }
 
-    pub(super) fn max_wait_ms(&self) -> u64 {
+    pub(super) fn max_wait_ms(&self) -> Millis {
         self.inspection.max_wait_ms(&self.flow.queue)
     }
 
-    pub(super) fn last_start_ms(&self) -> Option<u64> {
+    pub(super) fn last_start_ms(&self) -> Option<LogTime> {
         Some(self.activity?.last_start.as_ref()?.at_ms)
     }
 
-    pub(super) fn last_completion_ms(&self) -> u64 {
-        self.activity.map_or(0, |activity| activity.last_completion_ms)
+    pub(super) fn last_completion_ms(&self) -> LogTime {
+        self.activity.map_or(LogTime::ZERO, |activity| activity.last_completion_ms)
     }
 
     /// Returns since when none of a backlog's jobs has started, even though the queue's limits allowed it.
-    pub(super) fn stalled_since_ms(&self, backlog: Backlog<'_>) -> u64 {
+    pub(super) fn stalled_since_ms(&self, backlog: Backlog<'_>) -> LogTime {
         // Ignore the flow's last start if the backlog needs labels. That job may have needed different ones.
         let last_start_ms = if backlog.labels().is_empty() { self.last_start_ms() } else { None };
-        backlog.oldest_ms.max(self.limited_ms).max(last_start_ms.unwrap_or(0))
+        backlog.oldest_ms.max(self.limited_ms).max(last_start_ms.unwrap_or(LogTime::ZERO))
     }
 }

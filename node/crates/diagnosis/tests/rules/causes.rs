@@ -9,6 +9,7 @@ use raftdeck_jobs::{
     Backoff, HistoryKind, Job, JobOption, JobState, NewJob, Op, PauseQueue, QueueLimits, Rate, SetSchedule, Submit,
 };
 use raftdeck_shared::wire::Problem;
+use raftdeck_types::Millis;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 
 use super::site::{self, Arrivals::PerSecond, Duty, Fate, Site};
@@ -97,7 +98,8 @@ impl Workload {
             1 => {
                 let all = [(1, 1_000), (1, 10_000), (30, 60_000), (30, 3_600_000)];
                 let (jobs, period_ms) = *all.choose(rng).unwrap();
-                let source = Source::Bulks { rate: Rate { jobs, period_ms }, is_per_key: rng.random() };
+                let source =
+                    Source::Bulks { rate: Rate { jobs, period_ms: Millis(period_ms) }, is_per_key: rng.random() };
                 (source, f64::from(KEYS * jobs) * 1_000.0 / period_ms as f64)
             }
             _ => {
@@ -131,7 +133,7 @@ impl Workload {
     }
 
     fn limits(&self) -> QueueLimits {
-        let mut limits = QueueLimits { max_wait_ms: Some(1_000 * self.max_wait), ..QueueLimits::default() };
+        let mut limits = QueueLimits { max_wait_ms: Some(Millis(1_000 * self.max_wait)), ..QueueLimits::default() };
         match self.source {
             Source::Bulks { rate, is_per_key: true } => limits.rate_per_key = Some(rate),
             Source::Bulks { rate, is_per_key: false } => limits.rate = Some(rate),
@@ -148,7 +150,7 @@ impl Workload {
             worker.reports_progress = self.declared == Declared::Progress;
         }
         if self.declared == Declared::HandlerTimeout {
-            site.executors.timeouts_ms.insert(self.queue.into(), self.timeout_ms());
+            site.executors.timeouts_ms.insert(self.queue.into(), Millis(self.timeout_ms()));
         }
         self.restore(site);
     }
@@ -171,8 +173,8 @@ impl Workload {
             queue: self.queue.into(),
             handler: self.queue.into(),
             max_attempts: 1_000,
-            backoff: Backoff::Fixed { delay_ms: 5_000 },
-            timeout_ms: (self.declared == Declared::JobTimeout).then(|| self.timeout_ms()),
+            backoff: Backoff::Fixed { delay_ms: Millis(5_000) },
+            timeout_ms: (self.declared == Declared::JobTimeout).then(|| self.timeout_ms()).map(Millis),
             ..NewJob::default()
         }
     }
@@ -194,7 +196,7 @@ impl Workload {
         if !site.second().is_multiple_of(200) || site.jobs().live().any(|job| job.queue == self.queue) {
             return;
         }
-        let periods = (500_000 / rate.period_ms).max(2) as u32;
+        let periods = (500_000 / rate.period_ms.0).max(2) as u32;
         let job = &site.producers.iter().find(|producer| producer.job.queue == self.queue).unwrap().job;
         let options = |number| Vec::from_iter(is_per_key.then(|| JobOption::Key(format!("k{}", number % KEYS).into())));
         let count = periods * rate.jobs * if is_per_key { KEYS } else { 1 };
@@ -266,12 +268,15 @@ impl Disturbance {
             }
             Disturbance::JobsExpire => {
                 // No worker has this label.
-                let options = vec![JobOption::Needs("gpu".into()), JobOption::Expires { after_ms: 1_000 }];
+                let options = vec![JobOption::Needs("gpu".into()), JobOption::Expires { after_ms: Millis(1_000) }];
                 workload.set_jobs(site, workload.job(), options);
             }
             Disturbance::Pause => _ = site.apply(Op::PauseQueue(PauseQueue { queue: SHOP.into(), paused: true })),
             Disturbance::LowRateLimit => {
-                site.limit(SHOP, QueueLimits { rate: Some(Rate { jobs: 10, period_ms: 60_000 }), ..workload.limits() });
+                site.limit(
+                    SHOP,
+                    QueueLimits { rate: Some(Rate { jobs: 10, period_ms: Millis(60_000) }), ..workload.limits() },
+                );
             }
             _ => {}
         }
@@ -308,14 +313,14 @@ impl Disturbance {
                 let first_ms =
                     if job.history_dropped > 0 { Some(job.submitted_at_ms) } else { first.map(|event| event.at_ms) };
                 first_ms
-                    .is_some_and(|first_ms| free_ms.min(now_ms - first_ms) >= max_wait_ms + 2 * workload.timeout_ms())
+                    .is_some_and(|first_ms| free_ms.min(now_ms - first_ms.0) >= max_wait_ms + 2 * workload.timeout_ms())
             }
             (Disturbance::WorkersHang, Some(lease)) => {
-                free_ms.min(now_ms - lease.claimed_at_ms) >= 4 * max_wait_ms + workload.timeout_ms()
+                free_ms.min(now_ms - lease.claimed_at_ms.0) >= 4 * max_wait_ms + workload.timeout_ms()
             }
             _ => {
                 let available_ms = job.history.last().unwrap().at_ms;
-                job.state == JobState::Available && free_ms.min(now_ms - available_ms) >= max_wait_ms
+                job.state == JobState::Available && free_ms.min(now_ms - available_ms.0) >= max_wait_ms
             }
         }
     }
@@ -432,7 +437,7 @@ impl Trial {
             let is_lost = loses_jobs && self.discarded() > discarded_before + tolerated;
             let jobs = Vec::from_iter(self.site.jobs().live().filter(|job| job.queue == SHOP).take(200));
             let is_late = jobs.iter().any(|job| disturbance.has_delayed(job, &self.shop, now_ms, now_ms - limited_ms));
-            let may_be_overdue = jobs.iter().any(|job| now_ms - job.submitted_at_ms >= 1_000 * self.shop.max_wait);
+            let may_be_overdue = jobs.iter().any(|job| now_ms - job.submitted_at_ms.0 >= 1_000 * self.shop.max_wait);
             let is_critical = problems.iter().any(|problem| Severity::of(problem) == Severity::Critical);
             if is_critical && !may_be_overdue && !loses_jobs {
                 return Err("a problem is critical although no work is overdue or lost".into());

@@ -8,6 +8,7 @@ use raftdeck_raft::{
     Config, Damage, Database, HardState, Index, LogStart, Membership, NodeId, Raft, Restart, StorageId, Term,
 };
 use raftdeck_shared::wire::{DiskSpace, ProblemCause};
+use raftdeck_types::{LogTime, Millis, Uptime, WallTime};
 
 use super::kinds;
 
@@ -36,7 +37,7 @@ fn first_disk_warning(free_bytes: impl Fn(u64) -> u64) -> Option<u64> {
     let mut forecast = Forecast::default();
     (0..100).find(|minute| {
         let disk = Capacity::new(Resource::Disk, 0, free_bytes(*minute).saturating_sub(1_000));
-        kinds(&forecast.problems(&[disk], minute * 60_000)) == [Kind::DiskFilling]
+        kinds(&forecast.problems(&[disk], Uptime(minute * 60_000))) == [Kind::DiskFilling]
     })
 }
 
@@ -51,33 +52,37 @@ fn only_a_fast_and_steady_fall_is_a_filling_disk() {
 
 #[test]
 fn overdue_backup() {
-    let after = |hours: u64| of_node(&NodeSample { backup_age_ms: Some(hours * 3_600_000), ..NodeSample::default() });
+    let after =
+        |hours: u64| of_node(&NodeSample { backup_age_ms: Some(Millis(hours * 3_600_000)), ..NodeSample::default() });
     assert_eq!(after(25), []);
     assert_eq!(after(26), [Kind::BackupOverdue]);
 }
 
 #[test]
 fn slow_disk() {
-    assert_eq!(of_node(&NodeSample { median_fsync_ms: 200, ..NodeSample::default() }), [Kind::SlowDisk]);
-    assert_eq!(of_node(&NodeSample { median_fsync_ms: 199, ..NodeSample::default() }), []);
+    assert_eq!(of_node(&NodeSample { median_fsync_ms: Millis(200), ..NodeSample::default() }), [Kind::SlowDisk]);
+    assert_eq!(of_node(&NodeSample { median_fsync_ms: Millis(199), ..NodeSample::default() }), []);
 }
 
 #[test]
 fn hanging_disk() {
-    assert_eq!(of_node(&NodeSample { pending_fsync_ms: 2_000, ..NodeSample::default() }), [Kind::SlowDisk]);
-    assert_eq!(of_node(&NodeSample { pending_fsync_ms: 500, ..NodeSample::default() }), []);
+    assert_eq!(of_node(&NodeSample { pending_fsync_ms: Millis(2_000), ..NodeSample::default() }), [Kind::SlowDisk]);
+    assert_eq!(of_node(&NodeSample { pending_fsync_ms: Millis(500), ..NodeSample::default() }), []);
 }
 
 #[test]
 fn slow_commits() {
-    assert_eq!(of_node(&NodeSample { median_commit_ms: 1_000, ..NodeSample::default() }), [Kind::SlowCommits]);
-    assert_eq!(of_node(&NodeSample { median_commit_ms: 999, ..NodeSample::default() }), []);
+    assert_eq!(of_node(&NodeSample { median_commit_ms: Millis(1_000), ..NodeSample::default() }), [Kind::SlowCommits]);
+    assert_eq!(of_node(&NodeSample { median_commit_ms: Millis(999), ..NodeSample::default() }), []);
 }
 
 #[test]
 fn slow_link() {
     assert_eq!(
-        of_node(&NodeSample { median_round_trips_ms: [(2, 100), (3, 99)].into(), ..NodeSample::default() }),
+        of_node(&NodeSample {
+            median_round_trips_ms: [(2, Millis(100)), (3, Millis(99))].into(),
+            ..NodeSample::default()
+        }),
         [Kind::SlowLink]
     );
 }
@@ -86,9 +91,9 @@ fn slow_link() {
 fn the_distance_that_the_timing_was_made_for_is_no_problem() {
     for declared_ms in [75, 300, 1_000, 10_000] {
         let at = |round_trip_ms: u64| NodeSample {
-            election_timeout_ms: raftdeck_types::round_trip::election_min_ms(declared_ms),
-            median_round_trips_ms: [(2, round_trip_ms)].into(),
-            median_commit_ms: 2 * round_trip_ms,
+            election_timeout_ms: raftdeck_types::round_trip::election_min_ms(Millis(declared_ms)),
+            median_round_trips_ms: [(2, Millis(round_trip_ms))].into(),
+            median_commit_ms: Millis(2 * round_trip_ms),
             ..NodeSample::default()
         };
         assert_eq!(of_node(&at(declared_ms * 11 / 10)), [], "{declared_ms} ms");
@@ -98,7 +103,11 @@ fn the_distance_that_the_timing_was_made_for_is_no_problem() {
 
 #[test]
 fn a_leader_whose_links_are_all_slow_is_named_instead_of_its_followers() {
-    let sample = NodeSample { node: 1, median_round_trips_ms: [(2, 130), (3, 120)].into(), ..NodeSample::default() };
+    let sample = NodeSample {
+        node: 1,
+        median_round_trips_ms: [(2, Millis(130)), (3, Millis(120))].into(),
+        ..NodeSample::default()
+    };
     assert_eq!(Vec::from_iter(sample.problems().iter().map(|problem| problem.node)), [1]);
 }
 
@@ -111,9 +120,9 @@ fn clock_skew() {
 fn a_certificate_is_a_warning_in_its_last_two_weeks_and_critical_once_it_has_expired() {
     const DAY_MS: u64 = 86_400_000;
     let problems = |left_ms| NodeSample { certificate_left_ms: Some(left_ms), ..NodeSample::default() }.problems();
-    assert_eq!(problems(14 * DAY_MS), []);
+    assert_eq!(problems(Millis(14 * DAY_MS)), []);
     for (left_ms, severity) in [(13 * DAY_MS, Severity::Warning), (1, Severity::Warning), (0, Severity::Critical)] {
-        let found = problems(left_ms);
+        let found = problems(Millis(left_ms));
         assert_eq!((kinds(&found), Severity::of(&found[0])), (vec![Kind::CertificateExpires], severity));
         assert_eq!(is_expired_certificate(&found[0]), left_ms == 0);
     }
@@ -221,7 +230,7 @@ fn no_room_for_a_snapshot() {
 
 #[test]
 fn almost_full_memory() {
-    let at = |used| kinds(&Forecast::default().problems(&[Capacity::new(Resource::Memory, used, 100)], 0));
+    let at = |used| kinds(&Forecast::default().problems(&[Capacity::new(Resource::Memory, used, 100)], Uptime::ZERO));
     assert_eq!(at(80), [Kind::Cause(ProblemCause::Memory)]);
     assert_eq!(at(79), []);
 }
@@ -237,8 +246,9 @@ fn full_memory() {
 #[test]
 fn a_capacity_says_when_it_will_be_full() {
     let mut forecast = Forecast::default();
-    let mut at =
-        |minute: u64, used| forecast.problems(&[Capacity::new(Resource::ShareOfJobs, used, 1_000)], minute * 60_000);
+    let mut at = |minute: u64, used| {
+        forecast.problems(&[Capacity::new(Resource::ShareOfJobs, used, 1_000)], Uptime(minute * 60_000))
+    };
     assert_eq!(at(0, 790), []);
     assert_eq!(at(1, 800)[0].detail, "has 800 of 1000 unfinished jobs of its share, full in about 20 min");
     assert!(at(2, 790)[0].detail.ends_with("not growing"));
@@ -277,14 +287,14 @@ fn no_majority_with_disk_space() {
 fn silent_follower() {
     assert_eq!(
         of_replica(&ReplicaSample {
-            followers: vec![FollowerSample { silent_ms: 3_000, ..FollowerSample::default() }],
+            followers: vec![FollowerSample { silent_ms: Millis(3_000), ..FollowerSample::default() }],
             ..ReplicaSample::default()
         }),
         [Kind::Silent]
     );
     assert_eq!(
         of_replica(&ReplicaSample {
-            followers: vec![FollowerSample { silent_ms: 900, ..FollowerSample::default() }],
+            followers: vec![FollowerSample { silent_ms: Millis(900), ..FollowerSample::default() }],
             ..ReplicaSample::default()
         }),
         []
@@ -307,19 +317,20 @@ fn a_follower_is_behind_by_time_and_not_by_entries() {
     let mut history = ReplicaHistory::default();
     let mut at = |now_ms, commit, matched| {
         let followers = vec![FollowerSample { matched, ..FollowerSample::default() }];
-        kinds(&history.problems(&ReplicaSample { now_ms, commit, followers, ..ReplicaSample::default() }))
+        kinds(&history.problems(&ReplicaSample { now: now_ms, commit, followers, ..ReplicaSample::default() }))
     };
-    assert_eq!(at(0, 50_000, 0), []);
-    assert_eq!(at(10_000, 90_000, 50_000), []);
-    assert_eq!(at(20_000, 90_000, 89_999), [Kind::FollowerBehind]);
-    assert_eq!(at(21_000, 90_000, 90_000), []);
+    assert_eq!(at(LogTime::ZERO, 50_000, 0), []);
+    assert_eq!(at(LogTime(10_000), 90_000, 50_000), []);
+    assert_eq!(at(LogTime(20_000), 90_000, 89_999), [Kind::FollowerBehind]);
+    assert_eq!(at(LogTime(21_000), 90_000, 90_000), []);
 }
 
 #[test]
 fn transfers_are_no_elections() {
     let mut history = ReplicaHistory::default();
     for term in 1..20 {
-        let sample = ReplicaSample { term, now_ms: 1_000 * term, is_transferred: true, ..ReplicaSample::default() };
+        let sample =
+            ReplicaSample { term, now: LogTime(1_000 * term), is_transferred: true, ..ReplicaSample::default() };
         assert_eq!(history.problems(&sample), []);
     }
 }
@@ -330,7 +341,7 @@ fn elections_are_frequent_unless_nodes_restart() {
         let mut history = ReplicaHistory::default();
         let sample = |term: u64| ReplicaSample {
             term,
-            now_ms: 1_000 * term,
+            now: LogTime(1_000 * term),
             connection_failures: restarts * term,
             ..ReplicaSample::default()
         };
@@ -338,7 +349,7 @@ fn elections_are_frequent_unless_nodes_restart() {
             assert_eq!(history.problems(&sample(term)), []);
         }
         assert_eq!(kinds(&history.problems(&sample(6))), expected);
-        assert_eq!(history.problems(&ReplicaSample { now_ms: 200_000, ..sample(6) }), []);
+        assert_eq!(history.problems(&ReplicaSample { now: LogTime(200_000), ..sample(6) }), []);
     }
 }
 
@@ -352,8 +363,11 @@ fn full_key_store() {
 
 #[test]
 fn a_distant_peer_is_not_slow_if_the_timeouts_allow_for_it() {
-    let sample =
-        NodeSample { median_round_trips_ms: [(2, 150)].into(), election_timeout_ms: 2_000, ..NodeSample::default() };
+    let sample = NodeSample {
+        median_round_trips_ms: [(2, Millis(150))].into(),
+        election_timeout_ms: Millis(2_000),
+        ..NodeSample::default()
+    };
     assert_eq!(of_node(&sample), []);
 }
 
@@ -367,7 +381,7 @@ fn three_crashes_are_a_problem_until_the_node_has_run_for_a_while() {
     let found = |minutes: &[u64], now: u64| {
         of_node(&NodeSample {
             crashes: minutes.iter().map(crash).collect(),
-            now_ms: now * 60_000,
+            now: WallTime(now * 60_000),
             ..NodeSample::default()
         })
     };
@@ -378,6 +392,6 @@ fn three_crashes_are_a_problem_until_the_node_has_run_for_a_while() {
 
 #[test]
 fn a_monitored_cluster_needs_a_first_backup() {
-    let after = |hours: u64| of_node(&NodeSample { monitored_ms: hours * 3_600_000, ..NodeSample::default() });
+    let after = |hours: u64| of_node(&NodeSample { monitored_ms: Millis(hours * 3_600_000), ..NodeSample::default() });
     assert_eq!([25, 26].map(after), [vec![], vec![Kind::BackupOverdue]]);
 }

@@ -11,6 +11,7 @@ use raftdeck_jobs::{
     SetSchedule, Submit,
 };
 use raftdeck_shared::wire::Problem;
+use raftdeck_types::{LogTime, Millis, Stamp, WallTime};
 
 use super::{kinds, site};
 
@@ -52,7 +53,7 @@ impl Group {
 
     fn apply(&mut self, op: Op) -> Reply {
         // Setting an elapsed time selects the log format in which a job records its schedule.
-        let command = Command { elapsed_ms: Some(u64::MAX), ..Command::of(self.now_ms, op, None) };
+        let command = Command { elapsed_ms: Some(Millis::MAX), ..Command::of(Stamp(self.now_ms), op, None) };
         self.machine.apply(self.machine.applied() + 1, &command).answers.remove(0).reply
     }
 
@@ -83,7 +84,7 @@ impl Group {
             queues: queues.iter().map(|queue| (*queue).into()).collect(),
             handlers: vec!["send".into(), "fixed".into()],
             max_jobs: 1,
-            lease_ms: self.lease_ms,
+            lease_ms: Millis(self.lease_ms),
             round_robin: false,
         };
         let Reply::Claimed(mut jobs) = self.apply(Op::Claim(claim)) else { panic!("not the reply to a claim") };
@@ -121,7 +122,7 @@ impl Group {
                 jobs: self.machine.service(),
                 executors: &self.executors,
                 elsewhere: &self.elsewhere,
-                now_ms: self.now_ms,
+                now: LogTime(self.now_ms),
             },
             &self.known,
         );
@@ -130,7 +131,7 @@ impl Group {
 
     fn reason(&self, id: u64) -> Option<String> {
         let jobs = self.machine.service();
-        Inspection { jobs, executors: &self.executors, elsewhere: &self.elsewhere, now_ms: self.now_ms }
+        Inspection { jobs, executors: &self.executors, elsewhere: &self.elsewhere, now: LogTime(self.now_ms) }
             .wait_reason(&jobs.job(JobId(id)).unwrap())
     }
 }
@@ -153,7 +154,7 @@ fn a_missing_worker_is_dated_from_the_last_start() {
 fn a_delayed_job_waits_only_from_its_time_on() {
     let mut group = Group::with_jobs(1);
     group.complete(1);
-    group.submit(vec![NewJob { delay_ms: 900_000, ..job() }]);
+    group.submit(vec![NewJob { delay_ms: Millis(900_000), ..job() }]);
     assert_eq!(group.reason(2).unwrap(), "its start time has not come");
     assert_eq!(group.after(901), []);
 }
@@ -202,7 +203,7 @@ fn a_silent_run_is_reported_sooner_if_jobs_wait_behind_it_however_long_earlier_r
 #[test]
 fn a_run_is_not_stuck_within_the_timeout_of_its_handler() {
     let mut group = Group::with_jobs(1);
-    group.executors.timeouts_ms.insert("send".into(), 3_000_000);
+    group.executors.timeouts_ms.insert("send".into(), Millis(3_000_000));
     group.claim();
     assert_eq!(group.after(3_000), []);
     assert_eq!(kinds(&group.after(1)), [Kind::JobStuck]);
@@ -215,16 +216,16 @@ fn a_released_job_waits_from_its_release_on_and_hides_no_older_one() {
         let ClaimedJob { id, token, .. } = group.claim();
         group.now_ms += 1_000_000;
         group.register(true);
-        group.apply(Op::Release(Release { leases: vec![Lease { job: id, token }], delay_ms: 0 }));
+        group.apply(Op::Release(Release { leases: vec![Lease { job: id, token }], delay_ms: Millis::ZERO }));
         assert_eq!(group.after(20).is_empty(), jobs == 1);
-        let statistics = group.machine.service().statistics("mail", group.now_ms, 1);
-        assert_eq!(statistics[0].waiting_since_ms, Some(group.now_ms - waited_ms));
+        let statistics = group.machine.service().statistics("mail", LogTime(group.now_ms), 1);
+        assert_eq!(statistics[0].waiting_since_ms, Some(LogTime(group.now_ms - waited_ms)));
     }
 }
 
 #[test]
 fn a_rate_limit_says_whether_a_backlog_drains_within_a_day() {
-    let rate = Some(Rate { jobs: 10, period_ms: 3_600_000 });
+    let rate = Some(Rate { jobs: 10, period_ms: Millis(3_600_000) });
     let of_queue = (QueueLimits { rate, ..QueueLimits::default() }, Vec::new(), Kind::Throttled);
     let key = vec![JobOption::Key("account".into())];
     let of_key = (QueueLimits { rate_per_key: rate, ..QueueLimits::default() }, key, Kind::HeldByKeys);
@@ -246,7 +247,10 @@ fn the_rate_limit_of_a_queue_also_drains_the_jobs_behind_their_keys() {
     for (jobs, expected) in [(200, vec![]), (310, vec![Kind::Throttled])] {
         let mut group = Group::with_jobs(1);
         group.complete(1);
-        group.limit(QueueLimits { rate: Some(Rate { jobs: 10, period_ms: 3_600_000 }), ..QueueLimits::default() });
+        group.limit(QueueLimits {
+            rate: Some(Rate { jobs: 10, period_ms: Millis(3_600_000) }),
+            ..QueueLimits::default()
+        });
         let keyed = (0..jobs).map(|number| (job(), vec![JobOption::Key(format!("k{}", number % 3).into())]));
         group.apply(Op::Submit(Submit::with_options(keyed.collect())));
         group.complete(10);
@@ -258,7 +262,7 @@ fn the_rate_limit_of_a_queue_also_drains_the_jobs_behind_their_keys() {
 #[test]
 fn a_new_leader_does_not_take_a_growing_backlog_for_one_that_drains() {
     let mut group = Group::with_jobs(10);
-    group.limit(QueueLimits { rate: Some(Rate { jobs: 10, period_ms: 3_600_000 }), ..QueueLimits::default() });
+    group.limit(QueueLimits { rate: Some(Rate { jobs: 10, period_ms: Millis(3_600_000) }), ..QueueLimits::default() });
     group.complete(10);
     for step in 0..80 {
         if step == 40 {
@@ -293,7 +297,8 @@ fn a_long_run_in_another_queue_does_not_hide_a_lost_worker() {
     let handlers = vec!["send".into()];
     group.apply(Op::Register(Register { worker: "w2".into(), handlers: handlers.clone(), ..Register::default() }));
     let queues = vec!["video".into()];
-    let claim = Claim { worker: "w2".into(), queues, handlers, max_jobs: 1, lease_ms: LEASE_MS, round_robin: false };
+    let claim =
+        Claim { worker: "w2".into(), queues, handlers, max_jobs: 1, lease_ms: Millis(LEASE_MS), round_robin: false };
     group.apply(Op::Claim(claim));
     group.submit(vec![job(); 10]);
     assert_eq!(group.after(20)[0].detail, "no worker for send; w1 is not claiming from this queue (10 waiting)");
@@ -357,8 +362,8 @@ fn a_run_that_ignores_a_cancel_is_stuck() {
 fn one_lost_worker_is_no_problem_but_a_crash_loop_is() {
     let mut group = Group::with_jobs(1);
     group.complete(1);
-    let job = || NewJob { max_attempts: 2, backoff: Backoff::Fixed { delay_ms: LEASE_MS }, ..job() };
-    group.limit(QueueLimits { max_wait_ms: Some(LEASE_MS), ..QueueLimits::default() });
+    let job = || NewJob { max_attempts: 2, backoff: Backoff::Fixed { delay_ms: Millis(LEASE_MS) }, ..job() };
+    group.limit(QueueLimits { max_wait_ms: Some(Millis(LEASE_MS)), ..QueueLimits::default() });
     group.submit(vec![job()]);
     group.lease_ms = 30_000;
     group.claim();
@@ -385,7 +390,7 @@ fn a_handler_fails_until_it_succeeds_or_its_jobs_are_purged() {
     assert_eq!(group.after(1), []);
     group.fail(5);
     assert_eq!(kinds(&group.after(1)), [Kind::HandlerFailing]);
-    group.apply(Op::Purge(Purge { queue: None, state: None, older_than_ms: 0 }));
+    group.apply(Op::Purge(Purge { queue: None, state: None, older_than_ms: Millis::ZERO }));
     assert_eq!(group.after(1), []);
 }
 
@@ -453,7 +458,8 @@ fn a_backlog_behind_a_long_backoff_is_a_problem_without_growing() {
     let with_key = (NewJob { max_attempts: 2, ..job() }, vec![JobOption::Key("account".into())]);
     group.apply(Op::Submit(Submit::with_options(vec![with_key; 30])));
     let ClaimedJob { id, token, .. } = group.claim();
-    let failure = Failure { job: id, token, error: "503".into(), retry_after_ms: Some(LEASE_MS), non_retryable: false };
+    let failure =
+        Failure { job: id, token, error: "503".into(), retry_after_ms: Some(Millis(LEASE_MS)), non_retryable: false };
     group.apply(Op::Fail(Failures { failures: vec![failure] }));
     assert_eq!(group.after(1), []);
     assert_eq!(kinds(&group.after(100)), [Kind::HeldByKeys]);
@@ -479,7 +485,7 @@ fn a_problem_is_critical_once_the_maximum_wait_is_broken() {
         let mut group = Group::with_jobs(1);
         group.apply(Op::SetLimits(SetLimits {
             queue: "mail".into(),
-            limits: QueueLimits { max_wait_ms, ..QueueLimits::default() },
+            limits: QueueLimits { max_wait_ms: max_wait_ms.map(Millis), ..QueueLimits::default() },
         }));
         assert_eq!([20, 40, 240].map(|seconds| group.after(seconds)[0].critical.unwrap()), expected);
     }
@@ -525,7 +531,7 @@ fn a_retry_as_a_new_job_is_a_failed_attempt_at_the_same_work() {
     for minute in 1..=5 {
         for _ in 0..5 {
             let ClaimedJob { id, token, .. } = group.claim();
-            let retry = (NewJob { delay_ms: 60_000, ..job() }, vec![JobOption::RetryOf(id)]);
+            let retry = (NewJob { delay_ms: Millis(60_000), ..job() }, vec![JobOption::RetryOf(id)]);
             group.apply(Op::Submit(Submit::with_options(vec![retry])));
             group.apply(Op::Ack(Acks { acks: vec![Ack::new(id, token, Default::default())] }));
         }
@@ -533,7 +539,7 @@ fn a_retry_as_a_new_job_is_a_failed_attempt_at_the_same_work() {
         assert_eq!(kinds(&problems), [Kind::HandlerFailing]);
         assert_eq!((problems[0].since_ms, problems[0].critical), (START_MS, Some(minute == 5)));
     }
-    assert_eq!(group.machine.service().statistics("mail", group.now_ms, 1)[0].ever, [0, 25]);
+    assert_eq!(group.machine.service().statistics("mail", LogTime(group.now_ms), 1)[0].ever, [0, 25]);
     group.complete(5);
     assert_eq!(group.after(1), []);
 }
@@ -592,7 +598,7 @@ fn skipped_runs_are_late_work_but_a_run_within_its_timeout_is_not_called_stuck()
     for (timeout_ms, seconds, kind) in [(None, 310, Kind::JobStuck), (Some(LEASE_MS), 310, Kind::Backlog)] {
         let mut group = Group::with_jobs(1);
         group.complete(1);
-        let schedule = every_10s(NewJob { timeout_ms, ..job() });
+        let schedule = every_10s(NewJob { timeout_ms: timeout_ms.map(Millis), ..job() });
         group.apply(Op::SetSchedule(SetSchedule { name: "digest".into(), schedule: schedule.into(), replace: false }));
         group.after(10);
         group.claim();
@@ -614,7 +620,7 @@ fn after_a_restart_only_a_purge_of_its_own_jobs_ends_a_loss() {
     group.known = before.after(1);
     for queue in ["other", "mail"] {
         assert_eq!(kinds(&group.after(1)), [Kind::HandlerFailing], "before the purge of {queue}");
-        group.apply(Op::Purge(Purge { queue: Some(queue.into()), state: None, older_than_ms: 0 }));
+        group.apply(Op::Purge(Purge { queue: Some(queue.into()), state: None, older_than_ms: Millis::ZERO }));
     }
     assert_eq!(group.after(1), []);
 }
@@ -634,7 +640,7 @@ fn each_failing_schedule_of_a_handler_is_a_problem() {
     group.fail(2);
     let mut tracker = Tracker::default();
     for now_ms in [0, 60_000] {
-        tracker.update(group.after(1), Vec::new(), now_ms);
+        tracker.update(group.after(1), Vec::new(), WallTime(now_ms));
     }
     assert_eq!(Vec::from_iter(tracker.problems().into_iter().map(|problem| problem.schedule)), ["bill", "report"]);
 }

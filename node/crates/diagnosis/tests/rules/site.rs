@@ -18,7 +18,7 @@ use raftdeck_jobs::{
 };
 use raftdeck_shared::wire::{JournalRecord, Problem};
 use raftdeck_state_machine::Key;
-use raftdeck_types::Progress;
+use raftdeck_types::{LogTime, Millis, Progress, Stamp, WallTime};
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
 const START_MS: u64 = 86_400_000;
@@ -103,8 +103,8 @@ pub(crate) fn schedule(expression: &str, job: NewJob) -> Schedule {
         job,
         overlap: Overlap::Skip,
         catch_up: Default::default(),
-        catch_up_ms: 3_600_000,
-        jitter_ms: 0,
+        catch_up_ms: Millis(3_600_000),
+        jitter_ms: Millis::ZERO,
         start_ms: None,
         end_ms: None,
         extras: Default::default(),
@@ -166,7 +166,7 @@ impl Site {
 
     pub(crate) fn apply(&mut self, op: Op) -> Reply {
         // Setting an elapsed time selects the log format in which a job records its schedule.
-        let command = Command { elapsed_ms: Some(u64::MAX), ..Command::of(self.now_ms, op, None) };
+        let command = Command { elapsed_ms: Some(Millis::MAX), ..Command::of(Stamp(self.now_ms), op, None) };
         self.machine.apply(self.machine.applied() + 1, &command).answers.remove(0).reply
     }
 
@@ -260,10 +260,10 @@ impl Site {
             jobs: self.machine.service(),
             executors: &self.executors,
             elsewhere: &BusyWorkers::new(),
-            now_ms: self.now_ms,
+            now: LogTime(self.now_ms),
         };
         let found = self.scan.step(inspection, &self.tracker.of_group(1));
-        self.journal.extend(self.tracker.update(found, Vec::new(), self.now_ms));
+        self.journal.extend(self.tracker.update(found, Vec::new(), WallTime(self.now_ms)));
         self.tracker.problems()
     }
 
@@ -306,10 +306,10 @@ impl Site {
         if !worker.running.is_empty() {
             let leases = worker.running.iter().map(|(lease, _)| *lease);
             if duty == Duty::Releases {
-                self.apply(Op::Release(Release { leases: leases.collect(), delay_ms: 0 }));
+                self.apply(Op::Release(Release { leases: leases.collect(), delay_ms: Millis::ZERO }));
                 worker.running.clear();
             } else if self.now_ms.is_multiple_of(5_000) {
-                self.apply(Op::Heartbeat(Heartbeat { leases: leases.collect(), lease_ms: worker.lease_ms }));
+                self.apply(Op::Heartbeat(Heartbeat { leases: leases.collect(), lease_ms: Millis(worker.lease_ms) }));
             }
         }
         worker.running.retain(|&(lease, end_ms)| {
@@ -325,7 +325,7 @@ impl Site {
                 return true;
             }
             if fate == Some(Fate::Snoozes) {
-                self.apply(Op::Release(Release { leases: vec![lease], delay_ms: 15_000 }));
+                self.apply(Op::Release(Release { leases: vec![lease], delay_ms: Millis(15_000) }));
             } else if fate.is_some() || self.rng.random_bool((worker.failure_share)(second)) {
                 let non_retryable = fate == Some(Fate::IsDiscarded);
                 let failure = Failure { job, token, error: "503".into(), retry_after_ms: None, non_retryable };
@@ -345,7 +345,7 @@ impl Site {
             queues: names(),
             handlers: names(),
             max_jobs,
-            lease_ms: worker.lease_ms,
+            lease_ms: Millis(worker.lease_ms),
             round_robin: false,
         };
         let Reply::Claimed(claimed) = self.apply(Op::Claim(claim)) else { panic!("not the reply to a claim") };

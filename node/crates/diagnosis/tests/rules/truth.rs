@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use raftdeck_diagnosis::Severity;
 use raftdeck_jobs::{Backoff, JobState, QueueLimits};
+use raftdeck_types::Millis;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IndexedRandom as _};
 
 use super::site::{Arrivals::PerSecond, Duty, Fate, Site};
@@ -46,7 +47,7 @@ impl Workload {
             slots,
             run_ms: ((1000.0 * utilization * (workers * slots) as f64 / per_second) as i64).min(3_000).unsigned_abs(),
             max_wait: *[60, 120, 300].choose(rng).unwrap(),
-            backoff: *[Backoff::Polynomial, Backoff::Fixed { delay_ms: 20_000 }].choose(rng).unwrap(),
+            backoff: *[Backoff::Polynomial, Backoff::Fixed { delay_ms: Millis(20_000) }].choose(rng).unwrap(),
             rejected_share: *[0.0, 0.04].choose(rng).unwrap(),
         }
     }
@@ -56,7 +57,7 @@ impl Workload {
         let job = &mut site.producer(QUEUE, |_| PerSecond(1.0)).job;
         job.backoff = self.backoff;
         job.max_attempts = 1_000;
-        site.limit(QUEUE, QueueLimits { max_wait_ms: Some(1_000 * self.max_wait), ..QueueLimits::default() });
+        site.limit(QUEUE, QueueLimits { max_wait_ms: Some(Millis(1_000 * self.max_wait)), ..QueueLimits::default() });
         for _ in 0..self.workers {
             site.worker(QUEUE, self.slots, |_| 100);
         }
@@ -122,7 +123,7 @@ struct Truth {
 
 impl Truth {
     fn of(site: &Site, max_wait: u64) -> Truth {
-        let ages = Vec::from_iter(site.jobs().live().map(|job| (site.now_ms - job.submitted_at_ms) / 1_000));
+        let ages = Vec::from_iter(site.jobs().live().map(|job| (site.now_ms - job.submitted_at_ms.0) / 1_000));
         let counts = site.jobs().queue_counts(QUEUE);
         Truth {
             unfinished: ages.len(),

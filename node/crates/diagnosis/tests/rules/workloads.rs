@@ -2,6 +2,7 @@
 
 use raftdeck_diagnosis::Kind;
 use raftdeck_jobs::{JobOption, Op, PauseQueue, QueueLimits, Quiet, Rate};
+use raftdeck_types::Millis;
 
 use super::site::{
     Arrivals::{self, Bulk, PerSecond},
@@ -20,7 +21,7 @@ fn on_if(is_on: bool) -> Duty {
 }
 
 fn rate(jobs: u32, seconds: u64) -> QueueLimits {
-    QueueLimits { rate: Some(Rate { jobs, period_ms: 1_000 * seconds }), ..QueueLimits::default() }
+    QueueLimits { rate: Some(Rate { jobs, period_ms: Millis(1_000 * seconds) }), ..QueueLimits::default() }
 }
 
 fn healthy(seed: u64) -> Site {
@@ -65,18 +66,18 @@ fn healthy(seed: u64) -> Site {
     site.worker("deploys", 4, |_| 500).duty = |second| on_if(second % 400 < 170);
     site.worker("deploys", 4, |_| 500).duty = |second| on_if((200..390).contains(&(second % 400)));
 
-    site.producer("countdown", |_| PerSecond(0.1)).job.delay_ms = 600_000;
+    site.producer("countdown", |_| PerSecond(0.1)).job.delay_ms = Millis(600_000);
     site.worker("countdown", 1, |_| 100);
 
     // One in 10,000 jobs fails four times, and then takes seven minutes.
     site.producer("retried", |_| PerSecond(0.5));
-    site.limit("retried", QueueLimits { max_wait_ms: Some(1_800_000), ..QueueLimits::default() });
+    site.limit("retried", QueueLimits { max_wait_ms: Some(Millis(1_800_000)), ..QueueLimits::default() });
     for _ in 0..2 {
         site.worker("retried", 1, |_| 300).failure_share = |_| 0.1;
     }
 
     site.producer("slow-bulk", |second| Bulk(if second % 3_600 < 6 { 10 } else { 0 }));
-    site.limit("slow-bulk", QueueLimits { max_wait_ms: Some(60_000), ..QueueLimits::default() });
+    site.limit("slow-bulk", QueueLimits { max_wait_ms: Some(Millis(60_000)), ..QueueLimits::default() });
     site.worker("slow-bulk", 1, |_| 5_000);
 
     site.producer("nearly-full", |_| PerSecond(0.42));
@@ -86,7 +87,7 @@ fn healthy(seed: u64) -> Site {
     site.worker("spikes", 2, |_| 1_000);
 
     site.producer("nightly", |second| every(second, 30, 1));
-    site.limit("nightly", QueueLimits { max_wait_ms: Some(0), ..QueueLimits::default() });
+    site.limit("nightly", QueueLimits { max_wait_ms: Some(Millis::ZERO), ..QueueLimits::default() });
     site.worker("nightly", 8, |_| 100).duty = |second| on_if(second % 43_200 < 120);
 
     site.producer("ordered", |second| every(second, 3_600, 200)).options = vec![JobOption::Key("account".into())];
@@ -293,7 +294,7 @@ fn too_short_a_timeout() {
     is_named(Kind::JobsDiscarded, "were discarded", |site| {
         let job = &mut site.producer("shop", |second| every(second, 10, 1)).job;
         job.payload = "4000".into();
-        job.timeout_ms = Some(1_000);
+        job.timeout_ms = Some(Millis(1_000));
         job.max_attempts = 1;
     });
 }
@@ -301,7 +302,7 @@ fn too_short_a_timeout() {
 #[test]
 fn jobs_that_expire() {
     is_named(Kind::JobsDiscarded, "expired", |site| {
-        site.producer("shop", |_| PerSecond(3.0)).options = vec![JobOption::Expires { after_ms: 5_000 }];
+        site.producer("shop", |_| PerSecond(3.0)).options = vec![JobOption::Expires { after_ms: Millis(5_000) }];
     });
 }
 

@@ -1,4 +1,5 @@
 use raftdeck_state_machine::{Operation as _, decode_record, encode_record};
+use raftdeck_types::LogTime;
 
 use super::*;
 use crate::tests::job;
@@ -22,9 +23,9 @@ fn released_forms_keep_their_bytes_and_digests() {
 
 #[test]
 fn an_added_field_is_only_written_when_it_is_set() {
-    assert_eq!(encode_record(&Logged::of(&Op::Trim(Trim::before(7)), None)), [30, 7]);
-    let expiries = vec![Expiry { queues: Queues::Only("mail".into()), through_seq: 3, before_ms: 0 }];
-    let op = Op::Trim(Trim { before_ms: 7, expiries });
+    assert_eq!(encode_record(&Logged::of(&Op::Trim(Trim::before(LogTime(7))), None)), [30, 7]);
+    let expiries = vec![Expiry { queues: Queues::Only("mail".into()), through_seq: 3, before_ms: LogTime::ZERO }];
+    let op = Op::Trim(Trim { before_ms: LogTime(7), expiries });
     let logged = Logged::of(&op, None);
     assert_eq!(read(&encode_record(&logged)).op, op);
     assert!(Logged::Extended(Box::new(Logged::Tick), Field::added_to(&op)).into_call().is_err());

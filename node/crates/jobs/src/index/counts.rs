@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use raftdeck_state_machine::{Footprint as _, Set, Table, Tracked, footprint};
-use raftdeck_types::{JobState, Name};
+use raftdeck_types::{JobState, LogTime, Name};
 use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::{job::Job, limits::Bounds};
@@ -82,10 +82,10 @@ pub(crate) struct IdleTable;
 impl Table for IdleTable {
     const NAME: &'static str = "idle_queues";
     type Key = Name;
-    type Value = u64;
+    type Value = LogTime;
 
     /// Like the counts, these times are not part of the state hash.
-    fn digest(_: &Name, _: &u64) -> u64 {
+    fn digest(_: &Name, _: &LogTime) -> u64 {
         0
     }
 }
@@ -95,7 +95,7 @@ pub(crate) struct Counts {
     pub(crate) queues: Tracked<QueueTable>,
     pub(crate) idle: Tracked<IdleTable>,
     /// The idle queues, longest idle first.
-    idle_by_age: Set<(u64, Name)>,
+    idle_by_age: Set<(LogTime, Name)>,
     /// The sum over all queues, including forgotten ones.
     pub(crate) total: QueueCounts,
 }
@@ -145,13 +145,13 @@ impl Counts {
     }
 
     /// Marks the queue as idle if its last live job has finished, and forgets idle queues that are too old or too many.
-    pub(crate) fn job_finished(&mut self, queue: &Name, now_ms: u64, bounds: &Bounds) {
+    pub(crate) fn job_finished(&mut self, queue: &Name, now: LogTime, bounds: &Bounds) {
         if self.queues.get(queue).is_some_and(|counts| counts.live() == 0) {
-            self.set_idle(queue, now_ms);
+            self.set_idle(queue, now);
         }
         for _ in 0..FORGET_PER_JOB_MAX {
             let Some((since_ms, _)) = self.idle_by_age.first() else { return };
-            let is_kept = since_ms.saturating_add(bounds.idle_queue_ttl_ms) > now_ms;
+            let is_kept = *since_ms + bounds.idle_queue_ttl_ms > now;
             if is_kept && self.idle.len() <= bounds.idle_queues_max {
                 return;
             }
@@ -159,9 +159,9 @@ impl Counts {
         }
     }
 
-    fn set_idle(&mut self, queue: &Name, now_ms: u64) {
-        self.idle.insert(queue.clone(), now_ms);
-        self.idle_by_age.insert((now_ms, queue.clone()));
+    fn set_idle(&mut self, queue: &Name, now: LogTime) {
+        self.idle.insert(queue.clone(), now);
+        self.idle_by_age.insert((now, queue.clone()));
     }
 
     /// Removes the queue that has been idle longest, and adds its counts to the `FORGOTTEN` row.
@@ -220,7 +220,7 @@ impl Counts {
     }
 
     /// Rebuilds derived state after loading. Older releases stored no idle times, so their queues are idle as of now.
-    pub(crate) fn restore(&mut self, now_ms: u64) {
+    pub(crate) fn restore(&mut self, now: LogTime) {
         for (_, counts) in self.queues.iter() {
             for state in JobState::ALL {
                 *self.total.get_mut(state) += counts.get(state);
@@ -229,12 +229,14 @@ impl Counts {
         self.idle_by_age = self.idle.iter().map(|(queue, since_ms)| (*since_ms, queue.clone())).collect();
         let is_new = |(queue, counts): &(&Name, &QueueCounts)| counts.live() == 0 && self.idle.get(*queue).is_none();
         let idle: Vec<Name> = self.queues.after(FORGOTTEN).filter(is_new).map(|(queue, _)| queue.clone()).collect();
-        idle.iter().for_each(|queue| self.set_idle(queue, now_ms));
+        idle.iter().for_each(|queue| self.set_idle(queue, now));
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use raftdeck_types::Millis;
+
     use super::*;
     use crate::tests::*;
 
@@ -254,7 +256,7 @@ mod tests {
         log.submit(NewJob { handler: "other".into(), ..in_queue("busy") });
         complete(&mut log, "old");
         complete(log.wait(5), "used-again");
-        log.wait(IDLE_QUEUE_TTL_MS - 6);
+        log.wait((IDLE_QUEUE_TTL_MS - Millis(6)).0);
         complete(&mut log, "used-again");
         assert_eq!(names(&log), ["busy", "old", "used-again"]);
         complete(log.wait(1), "new");

@@ -15,7 +15,7 @@
 use std::iter::successors;
 
 use raftdeck_state_machine::{Map, Set, footprint};
-use raftdeck_types::{JobId, Name};
+use raftdeck_types::{JobId, LogTime, Name};
 
 use super::sorted::Sorted;
 use crate::job::Job;
@@ -34,7 +34,7 @@ const RELEASED_VISITED_MAX: usize = 100;
 pub(crate) struct ClaimRank {
     pub(crate) priority: u8,
     pub(crate) turn: u64,
-    pub(crate) run_at_ms: u64,
+    pub(crate) run_at_ms: LogTime,
     pub(crate) id: JobId,
 }
 
@@ -89,7 +89,7 @@ pub(crate) struct Ready {
     /// The closed queues whose heads are still in their routes. This set may differ between replicas.
     lingering: Set<Name>,
     /// When each released job was given back by its worker. Only [`Ready::oldest_ms`] reads this.
-    released: Map<JobId, u64>,
+    released: Map<JobId, LogTime>,
 }
 
 footprint!(Ready { routes, by_queue, closed, lingering, released });
@@ -107,7 +107,7 @@ impl Ready {
         &mut self,
         [handler, queue]: [&Name; 2],
         priority: u8,
-        jobs: impl Iterator<Item = (u64, JobId)>,
+        jobs: impl Iterator<Item = (LogTime, JobId)>,
     ) {
         self.edit(handler, queue, |lane| {
             jobs.for_each(|(run_at_ms, id)| lane.insert(ClaimRank { priority, turn: 0, run_at_ms, id }));
@@ -207,14 +207,14 @@ impl Ready {
     }
 
     /// Returns the handler of each of a queue's lanes, with the time since which the lane's oldest job has waited.
-    pub(crate) fn oldest(&self, queue: &str) -> impl Iterator<Item = (&str, u64)> {
+    pub(crate) fn oldest(&self, queue: &str) -> impl Iterator<Item = (&str, LogTime)> {
         self.routes_of_queue(queue)
             .filter_map(move |route| Some((route.split(' ').next()?, self.oldest_ms(self.lane(route, queue)?)?)))
     }
 
     /// Returns the time since which a lane's oldest job has waited. We check the first job of each priority. A released
     /// job only counts as waiting since its release, so we also check the jobs behind it.
-    pub(crate) fn oldest_ms(&self, lane: &Lane) -> Option<u64> {
+    pub(crate) fn oldest_ms(&self, lane: &Lane) -> Option<LogTime> {
         // Seeking past the highest possible turn skips to the first job of the next priority.
         let firsts = successors(lane.first(), |first| lane.after(ClaimRank { turn: u64::MAX, ..*first }));
         // Continue to the next job only while the current job is a released one.

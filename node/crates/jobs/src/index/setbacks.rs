@@ -7,7 +7,7 @@
 use std::ops::Bound::{Excluded, Unbounded};
 
 use raftdeck_state_machine::{Map, footprint};
-use raftdeck_types::{JobId, JobState, Name};
+use raftdeck_types::{JobId, JobState, LogTime, Millis, Name};
 
 use super::sorted::Sorted;
 use crate::{
@@ -70,33 +70,33 @@ impl Job {
     }
 
     /// Returns when a worker last released the job. A release keeps the job's run-at time, and thus its position.
-    pub(crate) fn released_at_ms(&self) -> Option<u64> {
+    pub(crate) fn released_at_ms(&self) -> Option<LogTime> {
         let release = self.history.iter().rfind(|event| event.what == HistoryKind::Released)?;
         Some(release.at_ms).filter(|at_ms| *at_ms > self.run_at_ms)
     }
 
     /// Returns when the job began to wait for a worker. For a running job, this refers to the wait before its claim.
-    pub fn available_since_ms(&self) -> u64 {
+    pub fn available_since_ms(&self) -> LogTime {
         self.released_at_ms().unwrap_or(self.run_at_ms)
     }
 
     /// Estimates when the job's setbacks began: at the first setback since its last fresh start. We move that time
     /// forward by any time that the job has since spent waiting for a worker, because such waits do not count.
-    fn estimate_setback_start_ms(&self) -> u64 {
+    fn estimate_setback_start_ms(&self) -> LogTime {
         let start = self.history.iter().rposition(|event| is_fresh_start(event.what)).unwrap_or(0);
         let events = &self.history[start..];
         let Some(first) = events.iter().position(|event| Setback::of(event.what).is_some()) else {
             return self.submitted_at_ms;
         };
         let waits = events[first..].windows(2).filter(|pair| pair[0].what == HistoryKind::Available);
-        events[first].at_ms + waits.map(|pair| pair[1].at_ms.saturating_sub(pair[0].at_ms)).sum::<u64>()
+        events[first].at_ms + waits.map(|pair| pair[1].at_ms - pair[0].at_ms).sum::<Millis>()
     }
 }
 
 /// The jobs of one flow that have had a setback.
 #[derive(Clone, Debug, Default)]
 pub struct FlowSetbacks {
-    by_age: Sorted<(u64, JobId)>,
+    by_age: Sorted<(LogTime, JobId)>,
     available: u64,
 }
 
@@ -113,7 +113,7 @@ impl FlowSetbacks {
     }
 
     /// Returns each job with the time at which its setbacks began.
-    pub fn oldest_first(&self) -> impl Iterator<Item = (u64, JobId)> {
+    pub fn oldest_first(&self) -> impl Iterator<Item = (LogTime, JobId)> {
         self.by_age.iter().copied()
     }
 }
@@ -123,14 +123,14 @@ pub(crate) struct Setbacks {
     /// No entry is empty.
     flows: Map<FlowId, FlowSetbacks>,
     /// Each job with the time at which its setbacks began.
-    by_job: Sorted<(JobId, u64)>,
+    by_job: Sorted<(JobId, LogTime)>,
 }
 
 footprint!(Setbacks { flows, by_job });
 
 impl Setbacks {
     /// Adds a job if it has had a setback. `due_since_ms` is when its setbacks began, or `None` to estimate that time.
-    pub(crate) fn insert(&mut self, job: &Job, due_since_ms: Option<u64>) {
+    pub(crate) fn insert(&mut self, job: &Job, due_since_ms: Option<LogTime>) {
         if job.setback().is_none() {
             return;
         }
@@ -157,20 +157,20 @@ impl Setbacks {
 
     /// Returns the time to record as the start of a job's setbacks if its attempt fails now. Time spent waiting since
     /// the first setback counts too, unless a rate limit explains it.
-    pub(crate) fn due_since_ms(&self, job: &Job, limits: &Limited, now_ms: u64) -> u64 {
-        let Some(since_ms) = self.find(job.id) else { return now_ms };
-        let since_ms = since_ms.min(now_ms); // Log time may have gone back.
+    pub(crate) fn due_since_ms(&self, job: &Job, limits: &Limited, now: LogTime) -> LogTime {
+        let Some(since_ms) = self.find(job.id) else { return now };
+        let since_ms = since_ms.min(now); // Log time may have gone back.
         let has_rate = limits.get(&job.queue).is_some_and(|limits| limits.has_rate());
         match &job.lease {
-            Some(lease) if has_rate => since_ms + lease.claimed_at_ms.saturating_sub(job.available_since_ms()),
+            Some(lease) if has_rate => since_ms + (lease.claimed_at_ms - job.available_since_ms()),
             _ => since_ms,
         }
     }
 
     /// Returns when a job's setbacks began, if the job is in the index.
-    pub(crate) fn find(&self, job: JobId) -> Option<u64> {
+    pub(crate) fn find(&self, job: JobId) -> Option<LogTime> {
         // Seek past every possible entry of the previous id. The next entry is this job's, if it has one.
-        let (next, since_ms) = self.by_job.after((JobId(job.0 - 1), u64::MAX))?;
+        let (next, since_ms) = self.by_job.after((JobId(job.0 - 1), LogTime::MAX))?;
         (next == job).then_some(since_ms)
     }
 
@@ -195,7 +195,7 @@ mod tests {
         let flow = log.job(lease.job).flow();
         let indexed = |jobs: &crate::Jobs| jobs.setbacks_of(&flow).map(|own| Vec::from_iter(own.oldest_first()));
         log.wait(5_000).fail(lease).unwrap();
-        let expected = Some(vec![(log.job(lease.job).submitted_at_ms + 5_000, lease.job)]);
+        let expected = Some(vec![(log.job(lease.job).submitted_at_ms + Millis(5_000), lease.job)]);
         log.wait(60_000).tick();
         assert_eq!(log.jobs().setbacks_of(&flow).map(FlowSetbacks::available), Some(1));
         let second = log.claim();

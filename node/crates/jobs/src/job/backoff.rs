@@ -3,12 +3,12 @@
 //! Jitter keeps jobs that failed together from being retried together. We hash the job id and attempt instead of using
 //! a random number, because every replica must compute the same time.
 
-use raftdeck_types::JobId;
+use raftdeck_types::{JobId, Millis};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 const POLYNOMIAL_BASE_S: u64 = 15;
-const POLYNOMIAL_MS_MAX: u64 = 24 * 60 * 60 * 1000;
+const POLYNOMIAL_MS_MAX: Millis = Millis(24 * 60 * 60 * 1000);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Backoff {
@@ -16,12 +16,12 @@ pub enum Backoff {
     #[default]
     Polynomial,
     Fixed {
-        delay_ms: u64,
+        delay_ms: Millis,
     },
 }
 
 /// Returns how long to wait after the given attempt has failed. Attempts are numbered from 1.
-pub(crate) fn delay_ms(backoff: Backoff, job: JobId, attempt: u32) -> u64 {
+pub(crate) fn delay_ms(backoff: Backoff, job: JobId, attempt: u32) -> Millis {
     match backoff {
         Backoff::Fixed { delay_ms } => delay_ms,
         Backoff::Polynomial => {
@@ -30,7 +30,7 @@ pub(crate) fn delay_ms(backoff: Backoff, job: JobId, attempt: u32) -> u64 {
             // Pick a delay between 90 % and 110 % of the mean.
             let tenth_ms = mean_ms / 10;
             let jitter_ms = jitter(job, attempt) % (2 * tenth_ms + 1);
-            (mean_ms - tenth_ms).saturating_add(jitter_ms).min(POLYNOMIAL_MS_MAX)
+            Millis((mean_ms - tenth_ms).saturating_add(jitter_ms)).min(POLYNOMIAL_MS_MAX)
         }
     }
 }
@@ -45,6 +45,8 @@ fn jitter(job: JobId, attempt: u32) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use raftdeck_types::Millis;
+
     use crate::tests::*;
 
     #[test]
@@ -53,15 +55,15 @@ mod tests {
         for attempt in 1..=17 {
             let mean_ms = (u64::from(attempt).pow(4) + 15) * 1000;
             let delays: Vec<_> = (1..=200).map(|job| delay_ms(job, attempt)).collect();
-            assert!(delays.iter().all(|delay| delay.abs_diff(mean_ms) <= mean_ms / 10));
-            let spread = delays.iter().max().unwrap() - delays.iter().min().unwrap();
+            assert!(delays.iter().all(|delay| delay.0.abs_diff(mean_ms) <= mean_ms / 10));
+            let spread = *delays.iter().max().unwrap() - *delays.iter().min().unwrap();
             assert!(
-                spread > mean_ms / 10,
+                spread > Millis(mean_ms / 10),
                 "jobs that failed together are retried at different times: attempt {attempt}, {spread} ms"
             );
         }
         for attempt in [18, 25, 1000, u32::MAX] {
-            assert_eq!(delay_ms(1, attempt), 86_400_000);
+            assert_eq!(delay_ms(1, attempt), Millis(86_400_000));
         }
         assert_eq!(delay_ms(3, 2), delay_ms(3, 2));
     }

@@ -4,7 +4,7 @@ use std::ops::{Deref, DerefMut};
 
 use bytes::Bytes;
 use raftdeck_state_machine::digest;
-use raftdeck_types::{JobId, JobState, LeaseToken};
+use raftdeck_types::{JobId, JobState, LeaseToken, LogTime, Millis};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -14,7 +14,7 @@ pub struct End {
     pub error: Option<String>,
     /// The last accepted ack or fail, kept in order to answer repeats.
     pub settled: Option<Settlement>,
-    pub finished_at_ms: Option<u64>,
+    pub finished_at_ms: Option<LogTime>,
     /// The job's position in the order in which jobs finished, starting at 1.
     pub finish_seq: Option<u64>,
 }
@@ -95,7 +95,7 @@ pub struct Failure {
     pub token: LeaseToken,
     pub error: String,
     /// How long to wait before the next attempt. Overrides the job's backoff.
-    pub retry_after_ms: Option<u64>,
+    pub retry_after_ms: Option<Millis>,
     /// If true, the job is not retried even if it has attempts left.
     pub non_retryable: bool,
 }

@@ -46,14 +46,14 @@ impl Job {
 #[cfg(test)]
 mod tests {
     use raftdeck_state_machine::{At, LogFormat};
-    use raftdeck_types::JobId;
+    use raftdeck_types::{JobId, LogTime};
 
     use super::*;
     use crate::{Condition, JobOption, JobOptions, NewJob};
 
     #[test]
     fn a_child_has_failed_unless_its_parent_completed() {
-        let at = At { index: 1, now_ms: 1 };
+        let at = At { index: 1, now: LogTime(1) };
         // Format 5 records the cause of a cancellation only in the job's history.
         for format in [LogFormat(5), LogFormat::NEWEST] {
             for (if_failed, parent, expected) in [

@@ -21,11 +21,11 @@ impl Job {
             error: self.end.error.as_deref().unwrap_or_default(),
             priority: self.priority.into(),
             attempt: self.attempt.into(),
-            submitted_at_ms: self.submitted_at_ms,
-            run_at_ms: self.run_at_ms,
-            started_at_ms: last_attempt.map(|(started_at_ms, _)| started_at_ms),
-            ended_at_ms: last_attempt.and_then(|(_, ended_at_ms)| ended_at_ms),
-            finished_at_ms: self.end.finished_at_ms,
+            submitted_at_ms: self.submitted_at_ms.0,
+            run_at_ms: self.run_at_ms.0,
+            started_at_ms: last_attempt.map(|(started_at_ms, _)| started_at_ms.0),
+            ended_at_ms: last_attempt.and_then(|(_, ended_at_ms)| ended_at_ms).map(u64::from),
+            finished_at_ms: self.end.finished_at_ms.map(u64::from),
         }
     }
 

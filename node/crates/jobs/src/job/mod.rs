@@ -18,7 +18,7 @@ use std::fmt;
 
 use bytes::Bytes;
 use raftdeck_state_machine::{DecodeError, decode, digest, encode};
-use raftdeck_types::{JobId, JobState, LeaseToken, Name};
+use raftdeck_types::{JobId, JobState, LeaseToken, LogTime, Millis, Name, SteadyTime};
 use serde::{Deserialize, Serialize};
 
 use self::{
@@ -48,12 +48,12 @@ pub struct Job {
     pub attempt: u32,
     pub max_attempts: u32,
     /// The earliest time at which the job may run. This also orders jobs of the same priority.
-    pub run_at_ms: u64,
-    pub submitted_at_ms: u64,
+    pub run_at_ms: LogTime,
+    pub submitted_at_ms: LogTime,
     /// The index of the log entry that submitted the job.
     pub submit_index: u64,
     /// How long an attempt may take.
-    pub timeout_ms: Option<u64>,
+    pub timeout_ms: Option<Millis>,
     pub backoff: Backoff,
     /// Present while the job is running. Boxed, because most jobs in memory wait.
     pub lease: Option<Box<ActiveLease>>,
@@ -96,16 +96,16 @@ pub struct ActiveLease {
     pub token: LeaseToken,
     /// When the lease expires unless a heartbeat extends it. In steady time, see
     /// [`Jobs::with_log_times`](crate::state::Jobs::with_log_times).
-    pub deadline_ms: u64,
+    pub deadline_ms: SteadyTime,
     /// When the attempt times out, regardless of heartbeats. In steady time.
-    pub timeout_at_ms: Option<u64>,
-    pub claimed_at_ms: u64,
+    pub timeout_at_ms: Option<SteadyTime>,
+    pub claimed_at_ms: LogTime,
     pub worker: Name,
 }
 
 impl ActiveLease {
     /// Returns when the worker loses the job: at the deadline or the timeout, whichever comes first.
-    pub fn ends_at_ms(&self) -> u64 {
+    pub fn ends_at_ms(&self) -> SteadyTime {
         self.timeout_at_ms.map_or(self.deadline_ms, |timeout_at_ms| timeout_at_ms.min(self.deadline_ms))
     }
 }
@@ -113,7 +113,7 @@ impl ActiveLease {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HistoryEvent {
     /// In log time.
-    pub at_ms: u64,
+    pub at_ms: LogTime,
     pub index: u64,
     /// 0 before the first attempt.
     pub attempt: u32,
@@ -206,7 +206,7 @@ impl Job {
     }
 
     /// Returns the start time of the last attempt, and its end time if it has ended.
-    pub fn last_attempt(&self) -> Option<(u64, Option<u64>)> {
+    pub fn last_attempt(&self) -> Option<(LogTime, Option<LogTime>)> {
         let claim = self.history.iter().rposition(|event| event.what == HistoryKind::Claimed)?;
         let mut later = self.history[claim + 1..].iter();
         let end = later.find(|event| event.what != HistoryKind::CancelRequested);
@@ -261,24 +261,21 @@ impl Job {
     }
 
     /// Returns the time at which the job is discarded if it has not started.
-    pub fn expires_at_ms(&self) -> Option<u64> {
+    pub fn expires_at_ms(&self) -> Option<LogTime> {
         self.options.iter().find_map(|option| match option {
-            JobOption::Expires { after_ms } => {
-                Some(self.submitted_at_ms.saturating_add(*after_ms).saturating_sub(self.moved().expiry_ms))
-            }
+            JobOption::Expires { after_ms } => Some((self.submitted_at_ms + *after_ms) - self.moved().expiry_ms),
             _ => None,
         })
     }
 
-    /// Returns when a tick will next change the job. This is steady time for a running job, and log time otherwise.
-    pub fn due_ms(&self) -> Option<u64> {
+    /// Returns when a tick will next change a waiting job.
+    pub fn due_ms(&self) -> Option<LogTime> {
         match self.state {
             JobState::Scheduled | JobState::Retryable => {
-                Some(self.run_at_ms.min(self.expires_at_ms().unwrap_or(u64::MAX)))
+                Some(self.run_at_ms.min(self.expires_at_ms().unwrap_or(LogTime::MAX)))
             }
-            JobState::Running => self.lease.as_deref().map(ActiveLease::ends_at_ms),
             JobState::Available | JobState::Blocked | JobState::Suspended => self.expires_at_ms(),
-            JobState::Completed | JobState::Cancelled | JobState::Discarded => None,
+            JobState::Running | JobState::Completed | JobState::Cancelled | JobState::Discarded => None,
         }
     }
 
@@ -400,7 +397,7 @@ pub struct FinishedJobs {
     /// `None` for every state.
     pub state: Option<JobState>,
     /// Only jobs that finished before this log time.
-    pub before_ms: u64,
+    pub before_ms: LogTime,
     /// Only jobs up to this `finish_seq`. Log time can step back, so later jobs may finish before `before_ms` too.
     pub through_seq: u64,
 }
@@ -408,7 +405,7 @@ pub struct FinishedJobs {
 impl FinishedJobs {
     /// Returns the jobs of all queues and states that finished before a log time.
     #[must_use]
-    pub fn before(before_ms: u64) -> FinishedJobs {
+    pub fn before(before_ms: LogTime) -> FinishedJobs {
         FinishedJobs { queue: None, state: None, before_ms, through_seq: u64::MAX }
     }
 

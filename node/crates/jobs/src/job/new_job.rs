@@ -2,7 +2,7 @@
 
 use raftdeck_state_machine::digest;
 use raftdeck_types::{
-    JobId, JobState, Name, Subject, queue_name,
+    JobId, JobState, LogTime, Millis, Name, Subject, queue_name,
     validation::{Invalid, at_most, between, name},
 };
 use serde::{Deserialize, Serialize};
@@ -22,13 +22,13 @@ pub struct NewJob {
     /// The input of the handler.
     pub payload: Payload,
     /// The earliest time at which the job may run, in Unix milliseconds.
-    pub run_at_ms: Option<u64>,
+    pub run_at_ms: Option<LogTime>,
     /// How long after the submit the job may run at the earliest.
-    pub delay_ms: u64,
+    pub delay_ms: Millis,
     /// The maximum number of attempts. Expired leases and timeouts count as attempts.
     pub max_attempts: u32,
     /// How long an attempt may take, regardless of heartbeats.
-    pub timeout_ms: Option<u64>,
+    pub timeout_ms: Option<Millis>,
     pub backoff: Backoff,
     /// A second submit with the same key gets the first submit's reply, and creates no job.
     pub idempotency_key: Option<String>,
@@ -53,7 +53,7 @@ impl Default for NewJob {
             priority: 5,
             payload: Payload::default(),
             run_at_ms: None,
-            delay_ms: 0,
+            delay_ms: Millis::ZERO,
             max_attempts: 25,
             timeout_ms: None,
             backoff: Backoff::default(),
@@ -69,14 +69,14 @@ impl NewJob {
         at_most(Subject::Priority, self.priority, PRIORITY_MAX, "")?;
         at_most(Subject::Payload, self.payload.len(), PAYLOAD_BYTES_MAX, " bytes")?;
         at_most(Subject::Delay, self.delay_ms, DELAY_MS_MAX, " ms")?;
-        at_most(Subject::RunAtTime, self.run_at_ms.unwrap_or(0), RUN_AT_MS_MAX, " ms")?;
-        if self.run_at_ms.is_some() && self.delay_ms > 0 {
+        at_most(Subject::RunAtTime, self.run_at_ms.unwrap_or(LogTime::ZERO), RUN_AT_MS_MAX, " ms")?;
+        if self.run_at_ms.is_some() && self.delay_ms > Millis::ZERO {
             let value = format!("{} ms beside a run-at time", self.delay_ms);
             return Err(Invalid { what: Subject::Delay, value, limit: "only one of the two may be given".into() });
         }
         between(Subject::NumberOfAttempts, self.max_attempts, 1, ATTEMPTS_MAX, "")?;
         if let Some(timeout_ms) = self.timeout_ms {
-            between(Subject::ExecutionTimeout, timeout_ms, 1, TIMEOUT_MS_MAX, " ms")?;
+            between(Subject::ExecutionTimeout, timeout_ms, Millis(1), TIMEOUT_MS_MAX, " ms")?;
         }
         match self.backoff {
             Backoff::Polynomial => {}
@@ -105,7 +105,7 @@ impl NewJob {
 
     /// Returns whether the job has neither a delay nor a run-at time.
     pub(crate) fn is_due(&self) -> bool {
-        self.delay_ms == 0 && self.run_at_ms.is_none()
+        self.delay_ms == Millis::ZERO && self.run_at_ms.is_none()
     }
 
     /// Estimates the job's size in a request. The constant stands for its fixed-size fields.

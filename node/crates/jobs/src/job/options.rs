@@ -5,7 +5,7 @@
 use std::{fmt, mem::discriminant};
 
 use raftdeck_types::{
-    JobId, JobState, Name, Progress, Subject, scoped,
+    JobId, JobState, LogTime, Millis, Name, Progress, Subject, scoped,
     validation::{Invalid, at_least_one, at_most, between, name},
 };
 use serde::{Deserialize, Serialize};
@@ -31,7 +31,7 @@ pub enum JobOption {
     Key(Name),
     /// The job is discarded unless it starts within this time after its submit.
     Expires {
-        after_ms: u64,
+        after_ms: Millis,
     },
     /// The job only runs on a worker with this label, see `state/workers.rs`.
     Needs(Name),
@@ -70,7 +70,7 @@ pub enum JobOption {
     /// Only in a record: the schedule that submitted the job, and the scheduled time of the run.
     Scheduled {
         schedule: Name,
-        at_ms: u64,
+        at_ms: LogTime,
     },
     /// Only in a request: the leader accepts the job even if it does not know the handler.
     UnknownHandler,
@@ -231,7 +231,7 @@ pub(crate) fn validate(options: &[JobOption]) -> Result<(), Invalid> {
             at_least_one(Subject::Key, key.len())?;
             at_most(Subject::Key, key.len(), NAME_BYTES_MAX, " bytes")
         }
-        JobOption::Expires { after_ms } => between(Subject::Expiry, *after_ms, 1, DELAY_MS_MAX, " ms"),
+        JobOption::Expires { after_ms } => between(Subject::Expiry, *after_ms, Millis(1), DELAY_MS_MAX, " ms"),
         JobOption::Needs(label) => name(Subject::Label, label),
         JobOption::Weight { weight, .. } if count(|option| matches!(option, JobOption::Key(_))) == 0 => {
             refuse(Subject::Weight, weight.to_string(), "only a job with a key can have one")
@@ -308,7 +308,7 @@ impl JobOptions {
     }
 
     /// Returns the schedule that submitted the job, and the scheduled time of the run.
-    pub fn scheduled(&self) -> Option<(&Name, u64)> {
+    pub fn scheduled(&self) -> Option<(&Name, LogTime)> {
         self.iter().find_map(|option| match option {
             JobOption::Scheduled { schedule, at_ms } => Some((schedule, *at_ms)),
             _ => None,
@@ -374,10 +374,10 @@ impl JobOptions {
         self.iter().all(|option| matches!(option, JobOption::Owner(_) | JobOption::FixedTime))
     }
 
-    pub(super) fn extend_expiry(&mut self, by_ms: u64) {
+    pub(super) fn extend_expiry(&mut self, by_ms: Millis) {
         for option in self.0.iter_mut().flat_map(|options| options.iter_mut()) {
             if let JobOption::Expires { after_ms } = option {
-                *after_ms = after_ms.saturating_add(by_ms);
+                *after_ms = *after_ms + by_ms;
             }
         }
     }

@@ -8,7 +8,7 @@
 //! original times back. A duration that began while the clocks were behind is then moved forwards with them.
 
 use raftdeck_state_machine::{At, Rewind, Skipped};
-use raftdeck_types::JobState;
+use raftdeck_types::{JobState, LogTime, Millis};
 use serde::{Deserialize, Serialize};
 
 use super::{HistoryKind, Job, new_job::NewJob, options::JobOption, unique::IfExists};
@@ -18,9 +18,9 @@ use crate::state::time_rewinds::Reversal;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Moved {
     /// This has been subtracted from the run-at time.
-    wait_ms: u64,
+    wait_ms: Millis,
     /// [`Job::expires_at_ms`] subtracts this.
-    pub(super) expiry_ms: u64,
+    pub(super) expiry_ms: Millis,
     /// The skipped time as of the last move.
     skipped: Skipped,
     forwards: Forwards,
@@ -30,21 +30,21 @@ pub struct Moved {
 /// been the error after all.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Forwards {
-    wait_ms: u64,
-    expiry_ms: u64,
+    wait_ms: Millis,
+    expiry_ms: Millis,
     /// The index of the last of these reversals.
     index: u64,
 }
 
 /// Returns whether a jump forwards makes up for a step back, by nine tenths or more.
-pub(crate) fn is_reversed(back_ms: u64, forwards_ms: u64) -> bool {
+pub(crate) fn is_reversed(back_ms: Millis, forwards_ms: Millis) -> bool {
     forwards_ms >= back_ms - back_ms / 10
 }
 
 /// Returns how far a step back moves a duration that began at `start`, and was already moved by `moved_ms`.
-fn distance_ms(start: At, moved_ms: u64, rewind: &Rewind) -> u64 {
-    let ahead_ms = start.now_ms.saturating_sub(moved_ms).saturating_sub(rewind.to_ms);
-    if start.index < rewind.index && ahead_ms > 0 { ahead_ms.max(rewind.by_ms) } else { 0 }
+fn distance_ms(start: At, moved_ms: Millis, rewind: &Rewind) -> Millis {
+    let ahead_ms = (start.now - moved_ms) - rewind.to_ms;
+    if start.index < rewind.index && ahead_ms > Millis::ZERO { ahead_ms.max(rewind.by_ms) } else { Millis::ZERO }
 }
 
 impl Job {
@@ -57,7 +57,7 @@ impl Job {
     }
 
     fn set_moved(&mut self, moved: Moved) {
-        if moved.wait_ms == 0 && moved.expiry_ms == 0 && moved.forwards == Forwards::default() {
+        if moved.wait_ms == Millis::ZERO && moved.expiry_ms == Millis::ZERO && moved.forwards == Forwards::default() {
             self.options.remove(|option| matches!(option, JobOption::Moved(_)));
         } else {
             self.options.set(JobOption::Moved(Box::new(moved)));
@@ -67,7 +67,7 @@ impl Job {
     /// Records whether the run-at time, which was just taken from `new`, is a point in time that the client chose. The
     /// jitter of a scheduled run counts as a delay.
     pub(crate) fn record_fixed_time(&mut self, new: &NewJob, at: At) {
-        let is_fixed = new.run_at_ms.is_some_and(|run_at_ms| run_at_ms > at.now_ms);
+        let is_fixed = new.run_at_ms.is_some_and(|run_at_ms| run_at_ms > at.now);
         if is_fixed && self.options.scheduled().is_none() {
             self.options.set(JobOption::FixedTime);
         } else {
@@ -83,19 +83,19 @@ impl Job {
         }
         let mut moved = self.moved();
         // An expiry counts from the submit, which may lie in a time that was taken back.
-        moved.expiry_ms = self.submitted_at_ms.saturating_sub(at.now_ms);
-        moved.forwards.expiry_ms = 0;
+        moved.expiry_ms = self.submitted_at_ms - at.now;
+        moved.forwards.expiry_ms = Millis::ZERO;
         self.set_moved(Moved { skipped, ..moved });
     }
 
     /// Returns when the last event of a kind happened. Such an event is never evicted, so all replicas have it.
     fn last_event(&self, what: HistoryKind) -> Option<At> {
         let event = self.history.iter().rfind(|event| event.what == what)?;
-        Some(At { index: event.index, now_ms: event.at_ms })
+        Some(At { index: event.index, now: event.at_ms })
     }
 
     fn submitted(&self) -> At {
-        At { index: self.submit_index, now_ms: self.submitted_at_ms }
+        At { index: self.submit_index, now: self.submitted_at_ms }
     }
 
     /// Returns the moment from which the run-at time was measured, or `None` if the client chose that time.
@@ -111,12 +111,12 @@ impl Job {
         }
         // These events may set the run-at time to their own time.
         let moved = self.moved();
-        let run_at_ms = self.run_at_ms.saturating_add(moved.wait_ms).saturating_sub(moved.forwards.wait_ms);
+        let run_at_ms = (self.run_at_ms + moved.wait_ms) - moved.forwards.wait_ms;
         let releases = [Unblocked, Unsuspended, Retried].into_iter().filter_map(|what| self.last_event(what));
-        starts.extend(releases.filter(|release| release.now_ms == run_at_ms));
+        starts.extend(releases.filter(|release| release.now == run_at_ms));
         // A job that was due when it was suspended must be due when it is unsuspended.
         if self.state == JobState::Suspended {
-            starts.extend(self.last_event(HistoryKind::Suspended).filter(|suspended| suspended.now_ms >= run_at_ms));
+            starts.extend(self.last_event(HistoryKind::Suspended).filter(|suspended| suspended.now >= run_at_ms));
         }
         starts.into_iter().max_by_key(|start| start.index)
     }
@@ -131,21 +131,25 @@ impl Job {
     }
 
     /// Returns how far a step back moves the job's wait, and how far its expiry.
-    fn distances_ms(&self, rewind: &Rewind) -> (u64, u64) {
+    fn distances_ms(&self, rewind: &Rewind) -> (Millis, Millis) {
         let moved = self.moved();
         let wait = self.start_of_wait().filter(|_| self.awaits_run_at());
         let expiry = self.start_of_expiry();
-        let later = |start: At, by_ms: u64| At { now_ms: start.now_ms.saturating_add(by_ms), ..start };
+        let later = |start: At, by_ms: Millis| At { now: start.now + by_ms, ..start };
         (
-            wait.map_or(0, |start| distance_ms(later(start, moved.forwards.wait_ms), moved.wait_ms, rewind)),
-            expiry.map_or(0, |start| distance_ms(later(start, moved.forwards.expiry_ms), moved.expiry_ms, rewind)),
+            wait.map_or(Millis::ZERO, |start| distance_ms(later(start, moved.forwards.wait_ms), moved.wait_ms, rewind)),
+            expiry.map_or(Millis::ZERO, |start| {
+                distance_ms(later(start, moved.forwards.expiry_ms), moved.expiry_ms, rewind)
+            }),
         )
     }
 
     /// Returns whether [`Job::rewind`] may change the job.
     pub(crate) fn needs_rewind(&self, rewind: &Rewind) -> bool {
         let is_queued_in_future = !self.awaits_run_at() && self.run_at_ms > rewind.to_ms;
-        is_queued_in_future || self.moved() != Moved::default() || self.distances_ms(rewind) != (0, 0)
+        is_queued_in_future
+            || self.moved() != Moved::default()
+            || self.distances_ms(rewind) != (Millis::ZERO, Millis::ZERO)
     }
 
     /// Adjusts the job's times to a step back.
@@ -156,15 +160,15 @@ impl Job {
             self.run_at_ms = self.run_at_ms.min(rewind.to_ms);
         }
         let (wait_ms, expiry_ms) = self.distances_ms(rewind);
-        if wait_ms == 0 && expiry_ms == 0 {
+        if wait_ms == Millis::ZERO && expiry_ms == Millis::ZERO {
             return;
         }
-        let wait_ms = wait_ms.min(self.run_at_ms);
+        let wait_ms = wait_ms.min(self.run_at_ms - LogTime::ZERO);
         self.run_at_ms -= wait_ms;
         let before = self.moved();
         self.set_moved(Moved {
             wait_ms: before.wait_ms + wait_ms,
-            expiry_ms: before.expiry_ms.saturating_add(expiry_ms),
+            expiry_ms: before.expiry_ms + expiry_ms,
             skipped: rewind.skipped,
             ..before
         });
@@ -174,8 +178,8 @@ impl Job {
     pub(crate) fn restore_times(&mut self, skipped: Skipped) {
         let before = self.moved();
         let forwards_ms = skipped.ahead_of(before.skipped);
-        let remaining_ms = |moved_ms: u64| {
-            if is_reversed(moved_ms, forwards_ms) { moved_ms.saturating_sub(forwards_ms) } else { moved_ms }
+        let remaining_ms = |moved_ms: Millis| {
+            if is_reversed(moved_ms, forwards_ms) { moved_ms - forwards_ms } else { moved_ms }
         };
         let wait_ms = remaining_ms(before.wait_ms);
         let expiry_ms = remaining_ms(before.expiry_ms);
@@ -184,7 +188,7 @@ impl Job {
             return;
         }
         if self.awaits_run_at() {
-            self.run_at_ms = self.run_at_ms.saturating_add(before.wait_ms - moved.wait_ms);
+            self.run_at_ms = self.run_at_ms + (before.wait_ms - moved.wait_ms);
         }
         self.set_moved(moved);
     }
@@ -200,11 +204,11 @@ impl Job {
             let claim_index = self.last_event(HistoryKind::Claimed).map_or(0, |claim| claim.index);
             let wait = self.start_of_wait().filter(|start| self.awaits_run_at() && start.index >= claim_index);
             if wait.is_some_and(was_behind) {
-                forwards.wait_ms = forwards.wait_ms.saturating_add(reversal.by_ms);
+                forwards.wait_ms = forwards.wait_ms + reversal.by_ms;
                 forwards.index = forwards.index.max(reversal.index);
             }
             if self.start_of_expiry().is_some_and(was_behind) {
-                forwards.expiry_ms = forwards.expiry_ms.saturating_add(reversal.by_ms);
+                forwards.expiry_ms = forwards.expiry_ms + reversal.by_ms;
                 forwards.index = forwards.index.max(reversal.index);
             }
         }
@@ -221,12 +225,12 @@ impl Job {
         if new == Forwards::default() {
             return;
         }
-        self.run_at_ms = self.run_at_ms.saturating_add(new.wait_ms);
+        self.run_at_ms = self.run_at_ms + new.wait_ms;
         self.options.extend_expiry(new.expiry_ms);
         let moved = self.moved();
         let forwards = Forwards {
-            wait_ms: moved.forwards.wait_ms.saturating_add(new.wait_ms),
-            expiry_ms: moved.forwards.expiry_ms.saturating_add(new.expiry_ms),
+            wait_ms: moved.forwards.wait_ms + new.wait_ms,
+            expiry_ms: moved.forwards.expiry_ms + new.expiry_ms,
             index: new.index,
         };
         self.set_moved(Moved { forwards, ..moved });
@@ -235,8 +239,12 @@ impl Job {
     /// Forgets the move of a wait that is over, so that a later run-at time is not taken for a moved one.
     pub(crate) fn forget_ended_wait(&mut self) {
         let moved = self.moved();
-        if (moved.wait_ms > 0 || moved.forwards.wait_ms > 0) && !self.awaits_run_at() {
-            self.set_moved(Moved { wait_ms: 0, forwards: Forwards { wait_ms: 0, ..moved.forwards }, ..moved });
+        if (moved.wait_ms > Millis::ZERO || moved.forwards.wait_ms > Millis::ZERO) && !self.awaits_run_at() {
+            self.set_moved(Moved {
+                wait_ms: Millis::ZERO,
+                forwards: Forwards { wait_ms: Millis::ZERO, ..moved.forwards },
+                ..moved
+            });
         }
     }
 }

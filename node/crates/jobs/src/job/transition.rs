@@ -4,7 +4,7 @@
 //! state and the lease token.
 
 use raftdeck_state_machine::{At, Feature, LogFormat};
-use raftdeck_types::{JobId, JobState, LeaseToken};
+use raftdeck_types::{JobId, JobState, LeaseToken, LogTime, Millis, SteadyTime};
 
 use super::{
     ActiveLease, DiscardReason, HistoryEvent, HistoryKind, Job, backoff,
@@ -23,12 +23,12 @@ impl Job {
     /// submit -> scheduled | available | blocked | suspended
     pub(crate) fn submit(id: JobId, new: &NewJob, mut options: JobOptions, at: At) -> Self {
         // Clamp a run-at time in the past to now, so that it cannot be used to overtake earlier jobs.
-        let run_at_ms = new.run_at_ms.unwrap_or(at.now_ms).max(at.now_ms).saturating_add(new.delay_ms);
+        let run_at_ms = new.run_at_ms.unwrap_or(at.now).max(at.now) + new.delay_ms;
         let state = if options.iter().any(JobOption::is_condition) {
             JobState::Blocked
         } else if options.iter().any(|option| *option == JobOption::Suspended) {
             JobState::Suspended
-        } else if run_at_ms > at.now_ms {
+        } else if run_at_ms > at.now {
             JobState::Scheduled
         } else {
             JobState::Available
@@ -49,7 +49,7 @@ impl Job {
             attempt: 0,
             max_attempts: new.max_attempts,
             run_at_ms,
-            submitted_at_ms: at.now_ms,
+            submitted_at_ms: at.now,
             submit_index: at.index,
             timeout_ms: new.timeout_ms,
             backoff: new.backoff,
@@ -105,9 +105,9 @@ impl Job {
     }
 
     /// Makes the job scheduled or available, depending on `run_at_ms`. A time in the past counts as now.
-    fn enqueue(&mut self, run_at_ms: u64, at: At) {
-        self.run_at_ms = run_at_ms.max(at.now_ms);
-        self.state = if self.run_at_ms > at.now_ms { JobState::Scheduled } else { JobState::Available };
+    fn enqueue(&mut self, run_at_ms: LogTime, at: At) {
+        self.run_at_ms = run_at_ms.max(at.now);
+        self.state = if self.run_at_ms > at.now { JobState::Scheduled } else { JobState::Available };
     }
 
     /// scheduled | available | retryable -> suspended
@@ -153,10 +153,10 @@ impl Job {
             matches!(option, JobOption::Needs(_) | JobOption::Expires { .. } | JobOption::Progress(_))
         });
         // An expiry counts from the original submit, so add the job's age to make the new expiry count from now.
-        let age_ms = at.now_ms.saturating_sub(self.submitted_at_ms);
+        let age_ms = at.now - self.submitted_at_ms;
         let new_options = options.iter().filter_map(|option| match option {
             JobOption::Needs(_) => Some(option.clone()),
-            JobOption::Expires { after_ms } => Some(JobOption::Expires { after_ms: after_ms.saturating_add(age_ms) }),
+            JobOption::Expires { after_ms } => Some(JobOption::Expires { after_ms: *after_ms + age_ms }),
             _ => None,
         });
         self.options = JobOptions::new(self.options.iter().cloned().chain(new_options).collect());
@@ -171,9 +171,9 @@ impl Job {
     }
 
     /// available -> running
-    pub(crate) fn claim(&mut self, worker: &str, token: LeaseToken, lease_ms: u64, steady_ms: u64, at: At) {
+    pub(crate) fn claim(&mut self, worker: &str, token: LeaseToken, lease_ms: Millis, steady_ms: SteadyTime, at: At) {
         debug_assert_eq!(self.state, JobState::Available, "job {} is claimed", self.id);
-        debug_assert!(!self.has_expired(at.now_ms), "job {} starts after its expiry", self.id);
+        debug_assert!(!self.has_expired(at.now), "job {} starts after its expiry", self.id);
         debug_assert!(self.end.settled.is_none_or(|last| last.token < token), "job {} gets an old token", self.id);
         self.state = JobState::Running;
         self.attempt = self.attempt.saturating_add(1);
@@ -182,18 +182,18 @@ impl Job {
             .remove(|option| matches!(option, JobOption::Expires { .. } | JobOption::FixedTime | JobOption::Moved(_)));
         self.lease = Some(Box::new(ActiveLease {
             token,
-            deadline_ms: steady_ms.saturating_add(lease_ms),
-            timeout_at_ms: self.timeout_ms.map(|timeout_ms| steady_ms.saturating_add(timeout_ms)),
-            claimed_at_ms: at.now_ms,
+            deadline_ms: steady_ms + lease_ms,
+            timeout_at_ms: self.timeout_ms.map(|timeout_ms| steady_ms + timeout_ms),
+            claimed_at_ms: at.now,
             worker: worker.into(),
         }));
         self.note(at, HistoryKind::Claimed, worker);
     }
 
     /// running -> running
-    pub(crate) fn renew(&mut self, lease_ms: u64, steady_ms: u64) {
+    pub(crate) fn renew(&mut self, lease_ms: Millis, steady_ms: SteadyTime) {
         if let Some(lease) = &mut self.lease {
-            lease.deadline_ms = steady_ms.saturating_add(lease_ms);
+            lease.deadline_ms = steady_ms + lease_ms;
         }
     }
 
@@ -237,8 +237,8 @@ impl Job {
     /// running -> available | scheduled | cancelled
     ///
     /// The attempt does not count. Without a delay, the job keeps its position in the claim order.
-    pub(crate) fn release(&mut self, delay_ms: u64, at: At) {
-        self.note(at, if delay_ms == 0 { HistoryKind::Released } else { HistoryKind::Snoozed }, "");
+    pub(crate) fn release(&mut self, delay_ms: Millis, at: At) {
+        self.note(at, if delay_ms == Millis::ZERO { HistoryKind::Released } else { HistoryKind::Snoozed }, "");
         self.lease = None;
         if std::mem::take(&mut self.cancel_requested) {
             self.state = JobState::Cancelled;
@@ -246,8 +246,8 @@ impl Job {
         } else {
             self.state = JobState::Available;
             self.attempt = self.attempt.saturating_sub(1);
-            if delay_ms > 0 {
-                self.enqueue(at.now_ms.saturating_add(delay_ms), at);
+            if delay_ms > Millis::ZERO {
+                self.enqueue(at.now + delay_ms, at);
             }
         }
     }
@@ -280,7 +280,7 @@ impl Job {
                 self.options.remove(JobOption::is_condition);
                 let waited_for_time = matches!(self.state, JobState::Scheduled | JobState::Retryable);
                 self.state = JobState::Available;
-                self.run_at_ms = if waited_for_time { self.run_at_ms.min(at.now_ms) } else { at.now_ms };
+                self.run_at_ms = if waited_for_time { self.run_at_ms.min(at.now) } else { at.now };
                 self.note(at, HistoryKind::Retried, "");
             }
             JobState::Available
@@ -302,7 +302,7 @@ impl Job {
             self.state = JobState::Blocked;
         } else {
             self.state = JobState::Available;
-            self.run_at_ms = at.now_ms;
+            self.run_at_ms = at.now;
         }
         self.end.finished_at_ms = None;
         self.end.finish_seq = None;
@@ -318,10 +318,10 @@ impl Job {
     /// A job that has expired before its start is discarded. A job that is only due because the clocks went back and
     /// forth keeps its state.
     pub(crate) fn come_due(&mut self, at: At) {
-        if self.state != JobState::Running && self.due_ms().is_none_or(|due_ms| due_ms > at.now_ms) {
+        if self.state != JobState::Running && self.due_ms().is_none_or(|due_ms| due_ms > at.now) {
             return;
         }
-        if self.has_expired(at.now_ms) {
+        if self.has_expired(at.now) {
             self.state = JobState::Discarded;
             self.set_error(Some("expired before it started".into()));
             self.note(at, HistoryKind::Discarded, DiscardReason::Expired.as_str());
@@ -333,8 +333,8 @@ impl Job {
         }
     }
 
-    pub(crate) fn has_expired(&self, now_ms: u64) -> bool {
-        self.expires_at_ms().is_some_and(|expires_at_ms| expires_at_ms <= now_ms)
+    pub(crate) fn has_expired(&self, now: LogTime) -> bool {
+        self.expires_at_ms().is_some_and(|expires_at_ms| expires_at_ms <= now)
     }
 
     /// Ends an attempt whose lease has expired or that has timed out. We report whichever limit was reached first.
@@ -342,7 +342,7 @@ impl Job {
         let Some(lease) = &self.lease else { return };
         let (what, error) = match lease.timeout_at_ms {
             Some(timeout_at_ms) if timeout_at_ms <= lease.deadline_ms => {
-                let limit_ms = self.timeout_ms.unwrap_or(0);
+                let limit_ms = self.timeout_ms.unwrap_or(Millis::ZERO);
                 (HistoryKind::TimedOut, format!("timed out: attempt {} took over {limit_ms} ms", self.attempt))
             }
             Some(_) | None => {
@@ -356,7 +356,7 @@ impl Job {
 
     /// Ends an unsuccessful attempt. The job is cancelled if a cancel was requested, discarded if it cannot be retried,
     /// and otherwise retried after its backoff.
-    fn end_attempt(&mut self, retry_after_ms: Option<u64>, non_retryable: bool, at: At) {
+    fn end_attempt(&mut self, retry_after_ms: Option<Millis>, non_retryable: bool, at: At) {
         self.lease = None;
         if std::mem::take(&mut self.cancel_requested) {
             self.state = JobState::Cancelled;
@@ -368,7 +368,7 @@ impl Job {
         } else {
             let wait_ms = retry_after_ms.unwrap_or_else(|| backoff::delay_ms(self.backoff, self.id, self.attempt));
             self.state = JobState::Retryable;
-            self.run_at_ms = at.now_ms.saturating_add(wait_ms);
+            self.run_at_ms = at.now + wait_ms;
         }
     }
 
@@ -378,6 +378,6 @@ impl Job {
             self.drop_oldest_event();
         }
         let note = note[..note.floor_char_boundary(NOTE_BYTES_MAX)].into();
-        self.history.push(HistoryEvent { at_ms: at.now_ms, index: at.index, attempt: self.attempt, what, note });
+        self.history.push(HistoryEvent { at_ms: at.now, index: at.index, attempt: self.attempt, what, note });
     }
 }

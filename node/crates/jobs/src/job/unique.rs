@@ -1,7 +1,7 @@
 //! The option that makes a job unique: its key, how long it holds the key, and what a duplicate submit does.
 
 use raftdeck_types::{
-    Name, Subject,
+    Millis, Name, Subject,
     validation::{Invalid, at_least_one, at_most, between},
 };
 use serde::{Deserialize, Serialize};
@@ -27,7 +27,7 @@ pub enum Until {
     /// Until the job starts. A submit during the run then creates another job, so no change is missed.
     Started,
     /// For this long after the submit, whether or not the job has finished.
-    Time { period_ms: u64 },
+    Time { period_ms: Millis },
 }
 
 choice! {
@@ -56,7 +56,7 @@ impl Unique {
         at_most(Subject::UniqueKey, self.key.len(), NAME_BYTES_MAX, " bytes")?;
         match self.until {
             Until::Finished | Until::Started => Ok(()),
-            Until::Time { period_ms } => between(Subject::PeriodOfUniqueKey, period_ms, 1, KEY_TTL_MS, " ms"),
+            Until::Time { period_ms } => between(Subject::PeriodOfUniqueKey, period_ms, Millis(1), KEY_TTL_MS, " ms"),
         }
     }
 }

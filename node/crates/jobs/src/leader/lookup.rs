@@ -48,9 +48,7 @@ pub struct Lookup {
 impl Jobs {
     /// Starts a lookup of a job. `applied` is the index of the last applied entry.
     pub fn look_up(&self, id: JobId, applied: u64) -> Lookup {
-        // Convert the lease of a running job from steady time to log time, which is what clients see.
-        let shown = |job: Arc<Job>| if job.lease.is_some() { Arc::new(self.with_log_times(&job)) } else { job };
-        let record = self.job(id).map(shown);
+        let record = self.job(id);
         let was_submitted = self.was_submitted(id);
         let needs_database = match &record {
             // Parts of an in-memory job may have been evicted.

@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use raftdeck_types::JobId;
+use raftdeck_types::{JobId, Millis, Uptime};
 use serde::{Deserialize, Serialize};
 
 use super::lookup::Lookup;
@@ -26,7 +26,7 @@ use crate::{
 };
 
 /// How often a group resends the watches for the parents of its blocked jobs.
-pub const REMIND_EVERY_MS: u64 = 5_000;
+pub const REMIND_EVERY_MS: Millis = Millis(5_000);
 
 /// A batch of messages or events for one group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -110,18 +110,18 @@ pub struct OutboxSender {
     /// The receivers that have a batch in flight.
     busy: BTreeSet<u64>,
     /// For each receiver, when the next reminders are due and the parent after which they resume.
-    reminders: BTreeMap<u64, (u64, JobId)>,
+    reminders: BTreeMap<u64, (Uptime, JobId)>,
 }
 
 impl OutboxSender {
-    /// Returns the batches to send now, each with its receiver. `now_ms` can come from any monotonic clock.
-    pub fn take(&mut self, jobs: &Jobs, groups: u64, now_ms: u64) -> Vec<(u64, Departure)> {
+    /// Returns the batches to send now, each with its receiver. `now` can come from any monotonic clock.
+    pub fn take(&mut self, jobs: &Jobs, groups: u64, now: Uptime) -> Vec<(u64, Departure)> {
         let mut batches = Vec::new();
         for to in 2..=groups {
             if to == jobs.next_id.group() || self.busy.contains(&to) {
                 continue;
             }
-            if let Some(batch) = self.next(jobs, to, now_ms) {
+            if let Some(batch) = self.next(jobs, to, now) {
                 self.busy.insert(to);
                 batches.push((to, batch));
             }
@@ -135,12 +135,12 @@ impl OutboxSender {
     }
 
     /// Returns the next batch for a receiver. Due reminders come first, then events, and then messages.
-    fn next(&mut self, jobs: &Jobs, to: u64, now_ms: u64) -> Option<Departure> {
-        let (due_ms, after) = self.reminders.entry(to).or_insert((now_ms + REMIND_EVERY_MS, JobId(0)));
+    fn next(&mut self, jobs: &Jobs, to: u64, now: Uptime) -> Option<Departure> {
+        let (due_ms, after) = self.reminders.entry(to).or_insert((now + REMIND_EVERY_MS, JobId(0)));
         // Periodically resend our watches, one page at a time. Start over after the last page.
-        if now_ms >= *due_ms {
+        if now >= *due_ms {
             let watches = Vec::from_iter(jobs.watches(to, *after).take(MESSAGES_MAX));
-            *due_ms = now_ms + REMIND_EVERY_MS;
+            *due_ms = now + REMIND_EVERY_MS;
             *after = watches.get(MESSAGES_MAX - 1).map_or(JobId(0), |last| last.parent);
             if !watches.is_empty() {
                 return Some(Departure::of(OutboxBatch::Reminders(watches)));

@@ -265,6 +265,8 @@ impl Choice<'_> {
 
 #[cfg(test)]
 mod tests {
+    use raftdeck_types::Millis;
+
     use super::*;
     use crate::{
         job::options::JobOption,
@@ -279,7 +281,7 @@ mod tests {
             queues,
             handlers: vec![handler.into()],
             max_jobs,
-            lease_ms: 30_000,
+            lease_ms: Millis(30_000),
             round_robin: false,
         }
     }

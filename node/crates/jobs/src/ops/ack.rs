@@ -86,6 +86,8 @@ impl Jobs {
 
 #[cfg(test)]
 mod tests {
+    use raftdeck_types::LogTime;
+
     use crate::tests::*;
 
     #[test]
@@ -95,7 +97,7 @@ mod tests {
         assert_eq!(log.ack(lease, "out"), settled(JobState::Completed, false));
         let job = log.job(lease.job);
         assert_eq!((job.end.result.as_ref(), job.completed_token()), (b"out".as_ref(), Some(lease.token)));
-        assert_eq!((job.end.finished_at_ms, job.end.finish_seq), (Some(1000), Some(1)));
+        assert_eq!((job.end.finished_at_ms, job.end.finish_seq), (Some(LogTime(1000)), Some(1)));
         assert_eq!(log.history_of(lease.job), ["submitted", "claimed", "completed"]);
         assert_eq!(log.jobs().live_count(), 0);
     }

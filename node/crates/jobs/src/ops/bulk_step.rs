@@ -158,6 +158,8 @@ impl Jobs {
 
 #[cfg(test)]
 mod tests {
+    use raftdeck_types::Millis;
+
     use super::*;
     use crate::{ops::Op, tests::*};
 
@@ -181,7 +183,7 @@ mod tests {
             queues: vec![],
             handlers,
             max_jobs: 1,
-            lease_ms: 5_000,
+            lease_ms: Millis(5_000),
             round_robin: false,
         }));
         for _attempt in 0..2 {

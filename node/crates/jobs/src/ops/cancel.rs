@@ -64,12 +64,14 @@ impl Jobs {
 
 #[cfg(test)]
 mod tests {
+    use raftdeck_types::Millis;
+
     use crate::tests::*;
 
     #[test]
     fn a_waiting_job_is_cancelled_at_once() {
         let mut log = TestLog::new();
-        let scheduled = log.submit(NewJob { delay_ms: 10, ..job() }).id;
+        let scheduled = log.submit(NewJob { delay_ms: Millis(10), ..job() }).id;
         let available = log.submit(job()).id;
         assert_eq!(log.cancel(available), Ok(CancelOutcome::Cancelled));
         assert_eq!(log.cancel(scheduled), Ok(CancelOutcome::Cancelled));

@@ -63,12 +63,14 @@ impl JobOp for ChangeJob {
 
 #[cfg(test)]
 mod tests {
+    use raftdeck_types::Millis;
+
     use crate::tests::*;
 
     #[test]
     fn a_suspended_job_does_not_run_when_its_time_comes() {
         let mut log = TestLog::new();
-        let job = log.submit(NewJob { delay_ms: 10, ..job() }).id;
+        let job = log.submit(NewJob { delay_ms: Millis(10), ..job() }).id;
         log.apply(Op::ChangeJob(ChangeJob { job, change: JobChange::Suspend }));
         assert_eq!(log.wait(20).tick(), 0);
         assert_eq!(log.claim_from(&[], &["h"], 1), []);

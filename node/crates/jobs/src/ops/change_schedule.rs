@@ -2,7 +2,7 @@
 
 use raftdeck_state_machine::At;
 use raftdeck_types::{
-    Name, Subject,
+    LogTime, Millis, Name, Subject,
     validation::{Invalid, at_most, name},
 };
 use serde::{Deserialize, Serialize};
@@ -33,8 +33,8 @@ pub enum ScheduleChange {
     Remove,
     /// Runs the past times from `from_ms` to `until_ms` that have not run yet. The resulting jobs may overlap.
     Backfill {
-        from_ms: u64,
-        until_ms: u64,
+        from_ms: LogTime,
+        until_ms: LogTime,
     },
 }
 
@@ -93,7 +93,7 @@ impl Jobs {
         };
         let changed = state.paused != paused;
         if changed {
-            self.schedules.pause(name, paused, at.now_ms);
+            self.schedules.pause(name, paused, at.now);
         }
         self.schedule_outcome(name, changed, 0)
     }
@@ -102,18 +102,18 @@ impl Jobs {
     fn backfill(
         &mut self,
         name: &Name,
-        from_ms: u64,
-        until_ms: u64,
+        from_ms: LogTime,
+        until_ms: LogTime,
         at: At,
         events: &mut Vec<JobEvent>,
     ) -> Result<ScheduleOutcome, ScheduleRefusal> {
         // Leave times that are currently due to the next tick.
-        let due_ms = self.schedules.states.get(name).and_then(|state| state.next_ms).unwrap_or(u64::MAX);
-        let until_ms = until_ms.min(at.now_ms).min(due_ms - 1);
-        let has_run = |time_ms: &u64| matches!(self.schedules.fire_at(name, *time_ms), Some(Fire::Submitted(_)));
+        let due_ms = self.schedules.states.get(name).and_then(|state| state.next_ms).unwrap_or(LogTime::MAX);
+        let until_ms = until_ms.min(at.now).min(due_ms - Millis(1));
+        let has_run = |time_ms: &LogTime| matches!(self.schedules.fire_at(name, *time_ms), Some(Fire::Submitted(_)));
         // Bound the search, but leave room for as many times that have already run as times that we may submit.
         let candidates = self.schedules.times(name, from_ms, until_ms).take(2 * BACKFILL_MAX + 1);
-        let times: Vec<u64> = candidates.filter(|time_ms| !has_run(time_ms)).collect();
+        let times: Vec<LogTime> = candidates.filter(|time_ms| !has_run(time_ms)).collect();
         if times.len() > BACKFILL_MAX {
             return Err(ScheduleRefusal::TooManyTimes { limit: BACKFILL_MAX as u64 });
         }
@@ -141,7 +141,7 @@ mod tests {
     fn a_backfill_needs_disk_space_and_a_pause_does_not() {
         use raftdeck_state_machine::Operation as _;
         let adds_data = |change| Op::ChangeSchedule(ChangeSchedule { name: "s".into(), change }).adds_data();
-        assert!(adds_data(ScheduleChange::Backfill { from_ms: 0, until_ms: 5000 }));
+        assert!(adds_data(ScheduleChange::Backfill { from_ms: LogTime::ZERO, until_ms: LogTime(5000) }));
         assert!(!adds_data(ScheduleChange::Pause { note: "full".into() }));
     }
 
@@ -153,15 +153,15 @@ mod tests {
         let paused = change(&mut log, ScheduleChange::Pause { note: "moving".into() }).unwrap();
         assert_eq!((paused.changed, paused.next_ms, log.jobs().next_due_ms()), (true, None, None));
         log.wait(11_000);
-        assert_eq!(change(&mut log, ScheduleChange::Resume).unwrap().next_ms, Some(20_000));
+        assert_eq!(change(&mut log, ScheduleChange::Resume).unwrap().next_ms, Some(LogTime(20_000)));
         assert!(!change(&mut log, ScheduleChange::Resume).unwrap().changed);
-        let backfill = ScheduleChange::Backfill { from_ms: 0, until_ms: u64::MAX };
+        let backfill = ScheduleChange::Backfill { from_ms: LogTime::ZERO, until_ms: LogTime::MAX };
         assert_eq!(change(&mut log, backfill.clone()).unwrap().submitted, 2);
         assert_eq!(change(&mut log, backfill).unwrap().submitted, 0);
         let history: Vec<_> = log.jobs().schedule_history("s").map(|(time_ms, _)| time_ms).collect();
-        assert_eq!(history, [5000, 10_000, 15_000]);
+        assert_eq!(history, [5000, 10_000, 15_000].map(LogTime));
         log.wait(10_000_000);
-        let all = ScheduleChange::Backfill { from_ms: 0, until_ms: u64::MAX };
+        let all = ScheduleChange::Backfill { from_ms: LogTime::ZERO, until_ms: LogTime::MAX };
         assert_eq!(
             change(&mut log, all.clone()).unwrap().submitted,
             0,

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use raftdeck_state_machine::{At, digest};
 use raftdeck_types::{
-    JobId, LeaseToken, Name, Progress, Subject, queue_name,
+    JobId, LeaseToken, LogTime, Millis, Name, Progress, Subject, queue_name,
     validation::{Invalid, at_least_one, at_most, between, lease, name},
 };
 use serde::{Deserialize, Serialize};
@@ -37,7 +37,7 @@ pub struct Claim {
     pub handlers: Vec<Name>,
     pub max_jobs: u32,
     /// The duration of each lease. Heartbeats extend it.
-    pub lease_ms: u64,
+    pub lease_ms: Millis,
     /// Whether to take jobs from the queues in turn. The codec encodes this as a separate variant.
     #[serde(skip)]
     pub round_robin: bool,
@@ -56,9 +56,9 @@ pub struct ClaimedJob {
     #[serde(skip)]
     pub lost_attempts: u32,
     /// When the lease expires unless a heartbeat extends it. In log time, as Unix milliseconds.
-    pub deadline_ms: u64,
+    pub deadline_ms: LogTime,
     /// How long the attempt may take.
-    pub timeout_ms: Option<u64>,
+    pub timeout_ms: Option<Millis>,
     pub queue: Name,
     pub handler: Name,
     pub payload: Payload,
@@ -69,9 +69,9 @@ pub struct ClaimedJob {
     /// The labels that the job needs.
     pub needs: Vec<Name>,
     /// How long the job will wait if this attempt fails, unless the failure specifies a delay.
-    pub backoff_ms: u64,
+    pub backoff_ms: Millis,
     /// The schedule that submitted the job, and the scheduled time of the run.
-    pub scheduled: Option<(Name, u64)>,
+    pub scheduled: Option<(Name, LogTime)>,
     pub parents: Vec<FinishedParent>,
 }
 
@@ -169,7 +169,7 @@ impl Jobs {
             };
             for id in ids {
                 let job = self.live.expect(id);
-                if job.has_expired(at.now_ms) {
+                if job.has_expired(at.now) {
                     // A tick is overdue, e.g. after an outage. That tick will discard any other expired jobs.
                     self.change(id, at, |job| job.come_due(at));
                     return claimed;
@@ -222,8 +222,8 @@ impl Jobs {
 
     /// Starts an attempt of a job, and leases the job to the claim's worker.
     fn lease(&mut self, id: JobId, claim: &Claim, at: At) -> ClaimedJob {
-        self.count_start(id, self.rewinds.forward_ms(at.now_ms));
-        let steady_ms = self.skipped.to_steady(at.now_ms);
+        self.count_start(id, self.rewinds.to_forward(at.now));
+        let steady_ms = self.skipped.to_steady(at.now);
         let token = self.token_at(at.index);
         let job = self.change(id, at, |job| job.claim(&claim.worker, token, claim.lease_ms, steady_ms, at));
         debug_assert!(!self.is_paused(&job.queue), "job {id} is claimed from a paused queue");
@@ -270,16 +270,18 @@ fn claimed(jobs: &Jobs, job: &Job, token: LeaseToken) -> Option<ClaimedJob> {
 
 #[cfg(test)]
 mod tests {
+    use raftdeck_types::{LogTime, Millis};
+
     use crate::tests::*;
 
     #[test]
     fn the_claim_order_is_priority_then_time_then_id() {
         let mut log = TestLog::new();
-        let late = log.submit(NewJob { delay_ms: 200, queue: "b".into(), ..job() });
-        let early = log.submit(NewJob { delay_ms: 100, ..job() });
-        let first = log.submit(NewJob { priority: 0, delay_ms: 300, ..job() });
+        let late = log.submit(NewJob { delay_ms: Millis(200), queue: "b".into(), ..job() });
+        let early = log.submit(NewJob { delay_ms: Millis(100), ..job() });
+        let first = log.submit(NewJob { priority: 0, delay_ms: Millis(300), ..job() });
         let last = log.submit(NewJob { priority: 9, ..job() });
-        let again = log.submit(NewJob { delay_ms: 200, ..job() });
+        let again = log.submit(NewJob { delay_ms: Millis(200), ..job() });
         log.wait(1000).tick();
         let order: Vec<_> = log.claim_from(&[], &["h", "h"], 10).into_iter().map(|job| job.id).collect();
         assert_eq!(order, [first, early, late, again, last].map(|made| made.id));
@@ -301,7 +303,7 @@ mod tests {
     #[test]
     fn a_claim_gives_attempt_token_deadline_and_payload() {
         let mut log = TestLog::new();
-        log.submit(NewJob { payload: "in".into(), timeout_ms: Some(9), max_attempts: 3, ..job() });
+        log.submit(NewJob { payload: "in".into(), timeout_ms: Some(Millis(9)), max_attempts: 3, ..job() });
         let claimed = log.claim_from(&[], &["h"], 1).remove(0);
         let expected = ClaimedJob {
             scheduled: None,
@@ -310,12 +312,12 @@ mod tests {
             token: LeaseToken(2),
             steps: [].into(),
             needs: Vec::new(),
-            backoff_ms: 5000,
+            backoff_ms: Millis(5000),
             attempt: 1,
             max_attempts: 3,
             lost_attempts: 0,
-            deadline_ms: 31_000,
-            timeout_ms: Some(9),
+            deadline_ms: LogTime(31_000),
+            timeout_ms: Some(Millis(9)),
             queue: "default".into(),
             handler: "h".into(),
             payload: "in".into(),

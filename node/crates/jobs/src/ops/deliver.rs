@@ -108,14 +108,14 @@ mod tests {
         ops::{Op, Submit, cancel::Cancel},
         tests::{LogFormat, in_format},
     };
-    use raftdeck_types::{JobId, JobState};
+    use raftdeck_types::{JobId, JobState, Stamp};
 
     fn group(number: u64) -> Machine {
         in_format(Machine::with_id_offset(number * JobId::PER_GROUP), LogFormat::NEWEST)
     }
 
     fn apply(group: &mut Machine, op: Op) {
-        group.apply(group.applied() + 1, &Command::of(1, op, None));
+        group.apply(group.applied() + 1, &Command::of(Stamp(1), op, None));
     }
 
     fn submit(group: &mut Machine, after: Option<(JobId, IfFailed)>) -> JobId {

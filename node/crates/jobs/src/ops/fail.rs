@@ -2,7 +2,7 @@
 
 use raftdeck_state_machine::At;
 use raftdeck_types::{
-    Subject,
+    Millis, Subject,
     validation::{Invalid, at_most},
 };
 use serde::{Deserialize, Serialize};
@@ -36,7 +36,7 @@ impl JobOp for Failures {
         at_most(Subject::BatchOfFailures, self.failures.len(), LEASES_MAX, " failures")?;
         for failure in &self.failures {
             at_most(Subject::Error, failure.error.len(), ERROR_BYTES_MAX, " bytes")?;
-            at_most(Subject::RetryAfter, failure.retry_after_ms.unwrap_or(0), RETRY_MS_MAX, " ms")?;
+            at_most(Subject::RetryAfter, failure.retry_after_ms.unwrap_or(Millis::ZERO), RETRY_MS_MAX, " ms")?;
         }
         Ok(())
     }
@@ -68,6 +68,8 @@ impl Jobs {
 
 #[cfg(test)]
 mod tests {
+    use raftdeck_types::LogTime;
+
     use crate::tests::*;
 
     #[test]
@@ -90,7 +92,7 @@ mod tests {
         let mut log = TestLog::new();
         let lease = log.running(job());
         assert_eq!(log.fail(lease), settled(JobState::Retryable, false));
-        assert_eq!(log.jobs().next_due_ms(), Some(6000));
+        assert_eq!(log.jobs().next_due_ms(), Some(LogTime(6000)));
         log.wait(5000).tick();
         assert_eq!(log.state(lease.job), JobState::Available);
         assert_eq!(log.claim_from(&[], &["h"], 1)[0].attempt, 2);
@@ -102,7 +104,7 @@ mod tests {
         let mut log = TestLog::new();
         let lease = log.running(job());
         log.fail_with(lease, Some(77), false).unwrap();
-        assert_eq!(log.jobs().next_due_ms(), Some(1077));
+        assert_eq!(log.jobs().next_due_ms(), Some(LogTime(1077)));
     }
 
     #[test]

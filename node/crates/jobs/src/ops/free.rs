@@ -70,9 +70,8 @@ impl Free {
         if !self.holds(jobs, ResourceKind::RegisteredHandlers) {
             return;
         }
-        let now_ms = jobs.skipped.to_steady(at.now_ms);
-        let idle =
-            jobs.workers.handlers.iter().filter(|(_, seen_ms)| now_ms.saturating_sub(**seen_ms) >= WORKER_TTL_MS);
+        let now = jobs.skipped.to_steady(at.now);
+        let idle = jobs.workers.handlers.iter().filter(|(_, seen_ms)| now - **seen_ms >= WORKER_TTL_MS);
         for name in Vec::from_iter(idle.map(|(name, _)| name.clone())) {
             if jobs.ledger.payer(ResourceKind::RegisteredHandlers, &name) == Some(&self.user) {
                 jobs.workers.handlers.remove(&name);

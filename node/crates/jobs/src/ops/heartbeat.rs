@@ -2,7 +2,7 @@
 
 use raftdeck_state_machine::At;
 use raftdeck_types::{
-    Subject,
+    LogTime, Millis, Subject,
     validation::{Invalid, at_most, lease},
 };
 use serde::{Deserialize, Serialize};
@@ -21,12 +21,12 @@ use crate::{
 pub struct Heartbeat {
     pub leases: Vec<Lease>,
     /// The new deadlines are this far in the future.
-    pub lease_ms: u64,
+    pub lease_ms: Millis,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Renewed {
-    pub deadline_ms: u64,
+    pub deadline_ms: LogTime,
     /// The worker is asked to stop and to report a failure.
     pub cancel_requested: bool,
 }
@@ -64,12 +64,12 @@ impl Heartbeat {
 }
 
 impl Jobs {
-    fn renew(&mut self, lease: Lease, lease_ms: u64, at: At) -> Result<Renewed, LeaseRefusal> {
+    fn renew(&mut self, lease: Lease, lease_ms: Millis, at: At) -> Result<Renewed, LeaseRefusal> {
         match self.check(lease)? {
             Check::Live => {
-                let steady_ms = self.skipped.to_steady(at.now_ms);
+                let steady_ms = self.skipped.to_steady(at.now);
                 let job = self.change(lease.job, at, |job| job.renew(lease_ms, steady_ms));
-                let deadline_ms = at.now_ms.saturating_add(lease_ms);
+                let deadline_ms = at.now + lease_ms;
                 Ok(Renewed { deadline_ms, cancel_requested: job.cancel_requested })
             }
             Check::Settled(_) => Err(self.stale(lease)),
@@ -79,16 +79,18 @@ impl Jobs {
 
 #[cfg(test)]
 mod tests {
+    use raftdeck_types::LogTime;
+
     use crate::tests::*;
 
     #[test]
     fn a_heartbeat_extends_the_deadline_and_adds_no_history() {
         let mut log = TestLog::new();
         let lease = log.running(job());
-        assert_eq!(log.jobs().next_due_ms(), Some(31_000));
+        assert_eq!(log.jobs().next_due_ms(), Some(LogTime(31_000)));
         let renewed = log.wait(20_000).heartbeat(lease);
-        assert_eq!(renewed, Ok(Renewed { deadline_ms: 51_000, cancel_requested: false }));
-        assert_eq!(log.jobs().next_due_ms(), Some(51_000));
+        assert_eq!(renewed, Ok(Renewed { deadline_ms: LogTime(51_000), cancel_requested: false }));
+        assert_eq!(log.jobs().next_due_ms(), Some(LogTime(51_000)));
         assert_eq!(log.wait(29_999).tick(), 0);
         assert_eq!(log.wait(1).tick(), 1);
         assert_eq!(log.history_of(lease.job), ["submitted", "claimed", "lease_expired"]);

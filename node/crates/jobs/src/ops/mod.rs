@@ -48,7 +48,7 @@ pub use self::{
 use std::fmt;
 
 use raftdeck_state_machine::{At, Call, Operation, SessionId, SessionOwner, SessionRefusal, digest};
-use raftdeck_types::{JobId, JobState, validation::Invalid};
+use raftdeck_types::{JobId, JobState, LogTime, validation::Invalid};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use self::{job_op::JobOp as _, tick::Tick};
@@ -133,7 +133,7 @@ pub enum Reply {
     QueuePaused(Result<PauseOutcome, PauseRefusal>),
     Purged {
         /// Jobs that finished before this log time are deleted.
-        before_ms: u64,
+        before_ms: LogTime,
     },
     /// One result for each lease.
     Released(Vec<Result<Settled, LeaseRefusal>>),

@@ -69,6 +69,8 @@ impl Jobs {
 
 #[cfg(test)]
 mod tests {
+    use raftdeck_types::Millis;
+
     use crate::tests::*;
 
     #[test]
@@ -79,7 +81,7 @@ mod tests {
         assert_eq!(log.pause("mail", true), Ok(true));
         assert_eq!(log.pause("mail", true), Ok(false), "the queue was paused already");
         let waiting = log.submit(in_queue("mail")).id;
-        let later = log.submit(NewJob { delay_ms: 5, ..in_queue("mail") }).id;
+        let later = log.submit(NewJob { delay_ms: Millis(5), ..in_queue("mail") }).id;
         assert_eq!(log.wait(5).tick(), 1);
         assert_eq!((log.state(waiting), log.state(later)), (JobState::Available, JobState::Available));
         assert!(!any(&log) && !log.jobs().claimable(&claim_of(&["mail".into()], &["h".into()])));

@@ -1,7 +1,7 @@
 //! Purge: deletes finished jobs.
 
 use raftdeck_state_machine::At;
-use raftdeck_types::{JobState, Name, Subject, queue_name, validation::Invalid};
+use raftdeck_types::{JobState, LogTime, Millis, Name, Subject, queue_name, validation::Invalid};
 use serde::{Deserialize, Serialize};
 
 use super::job_op::JobOp;
@@ -17,15 +17,18 @@ pub struct Purge {
     /// `None` for every finished state.
     pub state: Option<JobState>,
     /// Only purge jobs that finished more than this long ago.
-    pub older_than_ms: u64,
+    pub older_than_ms: Millis,
 }
 
 impl JobOp for Purge {
     /// Jobs that finished before this log time are deleted.
-    type Reply = u64;
+    type Reply = LogTime;
 
     fn describe(&self) -> String {
-        format!("purge {}", FinishedJobs { queue: self.queue.clone(), state: self.state, ..FinishedJobs::before(0) })
+        format!(
+            "purge {}",
+            FinishedJobs { queue: self.queue.clone(), state: self.state, ..FinishedJobs::before(LogTime::ZERO) }
+        )
     }
 
     fn validate(&self) -> Result<(), Invalid> {
@@ -41,7 +44,7 @@ impl JobOp for Purge {
     }
 
     fn apply(&self, jobs: &mut Jobs, at: At, events: &mut Vec<JobEvent>) -> Self::Reply {
-        let before_ms = at.now_ms.saturating_sub(self.older_than_ms);
+        let before_ms = at.now - self.older_than_ms;
         let purged = FinishedJobs { queue: self.queue.clone(), state: self.state, ..FinishedJobs::before(before_ms) };
         jobs.delete_finished(purged.clone(), at);
         events.push(JobEvent::Purged { jobs: purged });
@@ -55,7 +58,7 @@ mod tests {
     use crate::{ops::Op, tests::*};
 
     fn purge(state: Option<JobState>) -> Purge {
-        Purge { queue: Some("mail".into()), state, older_than_ms: 60_000 }
+        Purge { queue: Some("mail".into()), state, older_than_ms: Millis(60_000) }
     }
 
     #[test]
@@ -70,7 +73,7 @@ mod tests {
         let waiting = log.submit(in_queue("mail")).id;
         let hash = log.machine.state_hash();
         let reply = log.apply(Op::Purge(purge(Some(JobState::Completed))));
-        assert_eq!(reply, Reply::Purged { before_ms: log.machine.now_ms() - 60_000 });
+        assert_eq!(reply, Reply::Purged { before_ms: LogTime(log.machine.now().0 - 60_000) });
         assert_eq!(log.machine.state_hash(), hash, "the state hash includes deleted jobs");
 
         let changes = log.wait(1).machine.take_changes();

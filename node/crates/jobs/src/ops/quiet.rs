@@ -42,6 +42,8 @@ impl JobOp for Quiet {
 
 #[cfg(test)]
 mod tests {
+    use raftdeck_types::Millis;
+
     use crate::tests::*;
 
     #[test]
@@ -52,7 +54,7 @@ mod tests {
         log.submit(job());
         log.apply(Op::Quiet(Quiet { worker: "w1".into(), quiet: true }));
         assert_eq!(log.claim_from(&[], &["h"], 1), []);
-        let reply = log.apply(Op::Heartbeat(Heartbeat { leases: vec![lease], lease_ms: 30_000 }));
+        let reply = log.apply(Op::Heartbeat(Heartbeat { leases: vec![lease], lease_ms: Millis(30_000) }));
         assert!(matches!(reply, Reply::QuietHeartbeats(renewed) if renewed[0].is_ok()));
         log.apply(Op::Quiet(Quiet { worker: "w1".into(), quiet: false }));
         assert_eq!(log.claim().job, JobId(2));

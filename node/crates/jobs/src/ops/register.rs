@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use raftdeck_state_machine::{At, Tracked};
 use raftdeck_types::{
-    Name, Subject,
+    Name, SteadyTime, Subject,
     validation::{Invalid, at_least_one, at_most, name},
 };
 use serde::{Deserialize, Serialize};
@@ -68,7 +68,7 @@ impl JobOp for Register {
         }
         // Re-registering keeps a worker quiet, unless it has stopped and is now starting again.
         let quiet = before.is_some_and(|before| before.quiet && !before.stopping);
-        let seen_ms = jobs.skipped.to_steady(at.now_ms);
+        let seen_ms = jobs.skipped.to_steady(at.now);
         // New handlers are only charged to the worker's user if that user has a quota ("share").
         let payer = user_of_worker(&self.worker).filter(|user| jobs.ledger.shares.get(*user).is_some()).map(Name::from);
         add_handlers(&mut jobs.workers.handlers, &self.handlers, seen_ms, payer.as_ref(), &mut jobs.ledger)?;
@@ -90,14 +90,14 @@ impl Register {
 fn add_handlers(
     known: &mut Tracked<HandlerTable>,
     names: &[Name],
-    now_ms: u64,
+    now: SteadyTime,
     payer: Option<&Name>,
     ledger: &mut Ledger,
 ) -> Result<(), WorkerRefusal> {
     let size =
         |known: &Tracked<HandlerTable>| known.len() + names.iter().filter(|name| known.get(*name).is_none()).count();
     if size(known) > HANDLERS_MAX {
-        let old = known.iter().filter(|(_, seen_ms)| now_ms - **seen_ms > HANDLER_TTL_MS);
+        let old = known.iter().filter(|(_, seen_ms)| now - **seen_ms > HANDLER_TTL_MS);
         for name in Vec::from_iter(old.map(|(name, _)| name.clone())) {
             known.remove(&name);
             ledger.refund(ResourceKind::RegisteredHandlers, &name);
@@ -110,7 +110,7 @@ fn add_handlers(
         if known.get(name).is_none() {
             ledger.charge(payer, ResourceKind::RegisteredHandlers, name, name.len());
         }
-        known.insert(name.clone(), now_ms);
+        known.insert(name.clone(), now);
     }
     Ok(())
 }
@@ -145,7 +145,7 @@ mod tests {
         (0..WORKERS_MAX).for_each(|number| drop(register(&mut log, &format!("w{number}"), 0)));
         let refusal = register(&mut log, "new", 0).refusal();
         assert_eq!(refusal.unwrap(), "number of workers would be 10001, the limit is 10000");
-        log.wait(WORKER_TTL_MS).tick();
+        log.wait(WORKER_TTL_MS.0).tick();
         assert_eq!(register(&mut log, "new", 0), Reply::Worker(Ok(false)));
         assert_eq!(log.jobs().workers().count(), 1);
     }

@@ -61,7 +61,7 @@ impl JobOp for Relay {
     fn apply(&self, jobs: &mut Jobs, at: At, _: &mut Vec<JobEvent>) {
         match self {
             Relay::Keep { event, groups } => {
-                for late in groups.iter().map(|&to| LateEvent { to, event: event.clone(), at_ms: at.now_ms }) {
+                for late in groups.iter().map(|&to| LateEvent { to, event: event.clone(), at_ms: at.now }) {
                     jobs.outbox.events.insert(late.key(), late);
                 }
             }

@@ -2,7 +2,7 @@
 
 use raftdeck_state_machine::At;
 use raftdeck_types::{
-    Subject,
+    Millis, Subject,
     validation::{Invalid, at_most},
 };
 
@@ -20,14 +20,14 @@ use crate::{
 pub struct Release {
     pub leases: Vec<Lease>,
     /// How long the jobs wait before they are available again. 0 is a release, and anything else a snooze.
-    pub delay_ms: u64,
+    pub delay_ms: Millis,
 }
 
 impl JobOp for Release {
     type Reply = Vec<Result<Settled, LeaseRefusal>>;
 
     fn describe(&self) -> String {
-        let verb = if self.delay_ms == 0 { "release" } else { "snooze" };
+        let verb = if self.delay_ms == Millis::ZERO { "release" } else { "snooze" };
         format!("{verb} {}", super::counted(self.leases.len(), "job"))
     }
 
@@ -49,7 +49,7 @@ impl JobOp for Release {
 }
 
 impl Jobs {
-    fn release(&mut self, lease: Lease, delay_ms: u64, at: At) -> Result<Settled, LeaseRefusal> {
+    fn release(&mut self, lease: Lease, delay_ms: Millis, at: At) -> Result<Settled, LeaseRefusal> {
         match self.check(lease)? {
             Check::Live => {
                 let state = self.change(lease.job, at, |job| job.release(delay_ms, at)).state;
@@ -62,10 +62,12 @@ impl Jobs {
 
 #[cfg(test)]
 mod tests {
+    use raftdeck_types::Millis;
+
     use crate::tests::*;
 
     fn release(log: &mut TestLog, lease: Lease) -> Result<Settled, LeaseRefusal> {
-        match log.apply(Op::Release(Release { leases: vec![lease], delay_ms: 0 })) {
+        match log.apply(Op::Release(Release { leases: vec![lease], delay_ms: Millis::ZERO })) {
             Reply::Released(released) => released[0],
             other => panic!("{other:?}"),
         }

@@ -102,6 +102,8 @@ impl Jobs {
 
 #[cfg(test)]
 mod tests {
+    use raftdeck_types::Millis;
+
     use super::*;
     use crate::{ops::Op, tests::*};
 
@@ -157,7 +159,7 @@ mod tests {
         assert_eq!(requeue(&mut log, &reading), outdated, "it finished again since");
 
         let reading = read(&log, job);
-        log.apply(Op::Purge(Purge { queue: None, state: None, older_than_ms: 0 }));
+        log.apply(Op::Purge(Purge { queue: None, state: None, older_than_ms: Millis::ZERO }));
         assert_eq!(requeue(&mut log, &reading), outdated, "it may have been deleted");
 
         let reading = read(&log, job);

@@ -140,18 +140,20 @@ impl Jobs {
 
 #[cfg(test)]
 mod tests {
+    use raftdeck_types::Millis;
+
     use crate::tests::*;
 
     #[test]
     fn a_waiting_job_becomes_available_at_once() {
         let mut log = TestLog::new();
-        let scheduled = log.submit(NewJob { delay_ms: 60_000, ..job() }).id;
+        let scheduled = log.submit(NewJob { delay_ms: Millis(60_000), ..job() }).id;
         let retryable = log.running(job());
         log.fail(retryable).unwrap();
         for id in [scheduled, retryable.job] {
             assert_eq!(log.wait(10).retry(id), Ok(RetryOutcome::Available));
-            let now_ms = log.machine.now_ms();
-            assert_eq!((log.state(id), log.job(id).run_at_ms), (JobState::Available, now_ms));
+            let now = log.machine.now();
+            assert_eq!((log.state(id), log.job(id).run_at_ms), (JobState::Available, now));
             assert_eq!(log.retry(id), Ok(RetryOutcome::AlreadyAvailable), "a second retry changes nothing");
         }
         assert_eq!(log.jobs().next_due_ms(), None);
@@ -164,7 +166,7 @@ mod tests {
     #[test]
     fn a_retry_does_not_move_a_job_that_is_due() {
         let mut log = TestLog::new();
-        let due = log.submit(NewJob { delay_ms: 100, ..job() }).id;
+        let due = log.submit(NewJob { delay_ms: Millis(100), ..job() }).id;
         let later = log.wait(200).submit(job()).id;
         assert_eq!(log.wait(100).retry(due), Ok(RetryOutcome::Available));
         let order: Vec<_> = log.claim_from(&[], &["h"], 9).into_iter().map(|job| job.id).collect();

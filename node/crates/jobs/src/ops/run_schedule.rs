@@ -5,7 +5,7 @@
 
 use raftdeck_state_machine::{At, Feature};
 use raftdeck_types::{
-    JobId, JobState, Name, Subject,
+    JobId, JobState, LogTime, Millis, Name, Subject,
     validation::{Invalid, name},
 };
 use serde::{Deserialize, Serialize};
@@ -29,7 +29,7 @@ pub struct RunSchedule {
 pub struct RunOutcome {
     pub job: JobId,
     /// When the schedule fires next. `None` if it is paused or has ended.
-    pub next_ms: Option<u64>,
+    pub next_ms: Option<LogTime>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
@@ -103,9 +103,9 @@ impl Jobs {
         let (schedule, state) = self.schedule(name).ok_or_else(unknown)?;
         let next_ms = state.next_ms;
         // Find an unused time, since the history has one row per time. Whole seconds are reserved for regular runs.
-        let mut time_ms = at.now_ms;
-        while time_ms.is_multiple_of(1000) || self.schedules.fire_at(name, time_ms).is_some() {
-            time_ms += 1;
+        let mut time_ms = at.now;
+        while time_ms.0.is_multiple_of(1000) || self.schedules.fire_at(name, time_ms).is_some() {
+            time_ms += Millis(1);
         }
         let plan = self.plan_run(name, time_ms, Trigger::Manual, at).ok_or_else(unknown)?;
         self.check_run(schedule, plan, at)?;
@@ -131,7 +131,7 @@ impl Jobs {
         let options = &schedule.extras.options;
         for option in options {
             if let JobOption::Unique(unique) = option
-                && let Some(holder) = self.holder(queue, unique, at.now_ms)
+                && let Some(holder) = self.holder(queue, unique, at.now)
                 && freeing_its_key.as_ref().is_none_or(|job| job.id != holder.id)
             {
                 return Err(RunRefusal::Duplicate);

@@ -58,13 +58,15 @@ impl JobOp for SetLimits {
             events.push(JobEvent::Refused { reason: refusal.to_string() });
             return Err(refusal);
         }
-        jobs.set_limits(&self.queue, self.limits, jobs.rewinds.forward_ms(at.now_ms));
+        jobs.set_limits(&self.queue, self.limits, jobs.rewinds.to_forward(at.now));
         Ok(LimitsOutcome { changed: true })
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use raftdeck_types::Millis;
+
     use crate::tests::*;
 
     fn limit(log: &mut TestLog, limits: QueueLimits) {
@@ -99,13 +101,16 @@ mod tests {
     #[test]
     fn a_rate_holds_for_any_period() {
         let mut log = TestLog::new();
-        limit(&mut log, QueueLimits { rate: Some(Rate { jobs: 3, period_ms: 1000 }), ..QueueLimits::default() });
+        limit(
+            &mut log,
+            QueueLimits { rate: Some(Rate { jobs: 3, period_ms: Millis(1000) }), ..QueueLimits::default() },
+        );
         let mut starts: Vec<u64> = Vec::new();
         for _ in 0..400 {
             log.submit(job());
             log.wait(7).tick();
             for id in claimed(&mut log) {
-                starts.push(log.machine.now_ms());
+                starts.push(log.machine.now().0);
                 let token = log.job(JobId(id)).lease.as_ref().unwrap().token;
                 log.ack(Lease { job: JobId(id), token }, "").unwrap();
             }
@@ -127,13 +132,13 @@ mod tests {
 
     #[test]
     fn no_change_of_the_limits_refills_a_rate() {
-        let hourly = |jobs| Some(Rate { jobs, period_ms: 3_600_000 });
+        let hourly = |jobs| Some(Rate { jobs, period_ms: Millis(3_600_000) });
         let parallel = QueueLimits { running_per_key: Some(9), ..QueueLimits::default() };
         let of_queue = |jobs| QueueLimits { rate: hourly(jobs), ..parallel };
         let of_key = |jobs| QueueLimits { rate_per_key: hourly(jobs), ..parallel };
         for (before, raised) in [(of_queue(2), of_queue(3)), (of_key(2), of_key(3))] {
             for unrelated in [
-                QueueLimits { max_wait_ms: Some(1), ..before },
+                QueueLimits { max_wait_ms: Some(Millis(1)), ..before },
                 QueueLimits { running: Some(50), ..before },
                 QueueLimits { running_per_key: Some(8), ..before },
             ] {
@@ -156,12 +161,12 @@ mod tests {
         for (old_ms, new_ms) in [(3_600_000, 60_000), (60_000, 3_600_000)] {
             let per = |period_ms| QueueLimits { rate: Some(Rate { jobs: 2, period_ms }), ..QueueLimits::default() };
             let mut log = TestLog::new();
-            limit(&mut log, per(old_ms));
+            limit(&mut log, per(Millis(old_ms)));
             log.try_submit(vec![job(); 4]).unwrap();
             for lease in [log.claim(), log.claim()] {
                 log.ack(lease, "").unwrap();
             }
-            limit(&mut log, per(new_ms));
+            limit(&mut log, per(Millis(new_ms)));
             log.wait(new_ms - 1).tick();
             assert_eq!(claimed(&mut log), []);
             log.wait(new_ms / 10).tick();

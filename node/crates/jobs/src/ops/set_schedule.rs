@@ -2,7 +2,7 @@
 
 use raftdeck_state_machine::{At, Feature};
 use raftdeck_types::{
-    Name, Subject,
+    LogTime, Name, Subject,
     validation::{Invalid, name},
 };
 use serde::{Deserialize, Serialize};
@@ -33,7 +33,7 @@ pub struct ScheduleOutcome {
     /// False if the schedule was already in the requested state.
     pub changed: bool,
     /// When the schedule fires next. `None` if it is paused or has ended.
-    pub next_ms: Option<u64>,
+    pub next_ms: Option<LogTime>,
     /// The number of jobs that a backfill submitted.
     pub submitted: u64,
 }
@@ -107,12 +107,12 @@ impl Jobs {
         };
         if changed {
             let next_ms = self.schedules.states.get(name).and_then(|state| state.next_ms);
-            self.schedules.set(name, (**schedule).clone(), at.now_ms);
+            self.schedules.set(name, (**schedule).clone(), at.now);
             // Keep the pending run time where possible, so that replacing a schedule does not lose a due run.
             if self.format.has(Feature::NarrowChanges)
                 && let Some(next_ms) = next_ms
             {
-                self.schedules.keep_next(name, next_ms, at.now_ms);
+                self.schedules.keep_next(name, next_ms, at.now);
             }
             // The last job belongs to the old definition, so the next run may supersede it.
             if self.format.has(Feature::SupersededJobs)
@@ -143,11 +143,13 @@ impl Jobs {
 
 #[cfg(test)]
 mod tests {
+    use raftdeck_types::{LogTime, Millis};
+
     use crate::tests::*;
 
     /// Returns the history of schedule "s", with times in seconds.
     fn history(log: &TestLog) -> Vec<(u64, Fire)> {
-        log.jobs().schedule_history("s").map(|(time_ms, fire)| (time_ms / 1000, fire)).collect()
+        log.jobs().schedule_history("s").map(|(time_ms, fire)| (time_ms.0 / 1000, fire)).collect()
     }
 
     fn submitted(job: u64) -> Fire {
@@ -158,8 +160,8 @@ mod tests {
     fn a_schedule_submits_a_job_at_each_of_its_times() {
         let mut log = TestLog::new();
         let outcome = log.schedule(every_5s(Overlap::Allow)).unwrap();
-        assert_eq!(outcome, ScheduleOutcome { changed: true, next_ms: Some(5000), submitted: 0 });
-        assert_eq!(log.jobs().next_due_ms(), Some(5000));
+        assert_eq!(outcome, ScheduleOutcome { changed: true, next_ms: Some(LogTime(5000)), submitted: 0 });
+        assert_eq!(log.jobs().next_due_ms(), Some(LogTime(5000)));
         assert_eq!(log.wait(3999).tick(), 0);
         assert_eq!(log.wait(1).tick(), 1);
         assert_eq!(log.tick(), 0, "a time runs once");
@@ -214,10 +216,17 @@ mod tests {
             history(&log).into_iter().map(|(time_s, fire)| (time_s, fire == Fire::Missed)).collect::<Vec<_>>()
         };
         let on_time = [(25, false), (30, false), (35, false)];
-        assert_eq!(run(CatchUp::None, 60_000, 34_000), [&[(5, true)][..], &on_time].concat());
-        assert_eq!(run(CatchUp::Last, 60_000, 34_000), [&[(5, true)][..], &on_time].concat(), "newer times are due");
-        assert_eq!(run(CatchUp::All, 20_000, 34_000), [&[(5, true), (15, false), (20, false)][..], &on_time].concat());
-        assert_eq!(run(CatchUp::All, 60_000, 34_000).len(), 7);
+        assert_eq!(run(CatchUp::None, Millis(60_000), 34_000), [&[(5, true)][..], &on_time].concat());
+        assert_eq!(
+            run(CatchUp::Last, Millis(60_000), 34_000),
+            [&[(5, true)][..], &on_time].concat(),
+            "newer times are due"
+        );
+        assert_eq!(
+            run(CatchUp::All, Millis(20_000), 34_000),
+            [&[(5, true), (15, false), (20, false)][..], &on_time].concat()
+        );
+        assert_eq!(run(CatchUp::All, Millis(60_000), 34_000).len(), 7);
 
         // An hourly schedule, after an outage of three and a half hours.
         let hourly = |catch_up_ms| {
@@ -227,18 +236,18 @@ mod tests {
             log.wait(3 * 3_600_000 + 1_800_000).tick();
             history(&log)
         };
-        assert_eq!(hourly(3_600_000), [(3600, Fire::Missed), (3 * 3600, submitted(1))]);
-        assert_eq!(hourly(60_000), [(3600, Fire::Missed)]);
+        assert_eq!(hourly(Millis(3_600_000)), [(3600, Fire::Missed), (3 * 3600, submitted(1))]);
+        assert_eq!(hourly(Millis(60_000)), [(3600, Fire::Missed)]);
     }
 
     #[test]
     fn jitter_delays_the_job_and_not_the_schedule() {
         let mut log = TestLog::new();
-        log.schedule(Schedule { jitter_ms: 4000, ..every_5s(Overlap::Allow) }).unwrap();
+        log.schedule(Schedule { jitter_ms: Millis(4000), ..every_5s(Overlap::Allow) }).unwrap();
         for _ in 0..9 {
             log.wait(5000).tick();
         }
-        let delays: Vec<u64> = log.jobs().live().zip(1..).map(|(job, n)| job.run_at_ms - n * 5000).collect();
+        let delays: Vec<u64> = log.jobs().live().zip(1..).map(|(job, n)| job.run_at_ms.0 - n * 5000).collect();
         assert!(delays.iter().all(|delay_ms| *delay_ms <= 4000), "{delays:?}");
         assert!(delays.iter().max() > delays.iter().min(), "{delays:?}");
         assert_eq!(history(&log).last(), Some(&(45, submitted(9))));
@@ -247,8 +256,9 @@ mod tests {
     #[test]
     fn start_and_end_bound_a_schedule() {
         let mut log = TestLog::new();
-        let bounded = Schedule { start_ms: Some(20_000), end_ms: Some(25_000), ..every_5s(Overlap::Allow) };
-        assert_eq!(log.schedule(bounded).unwrap().next_ms, Some(20_000));
+        let bounded =
+            Schedule { start_ms: Some(LogTime(20_000)), end_ms: Some(LogTime(25_000)), ..every_5s(Overlap::Allow) };
+        assert_eq!(log.schedule(bounded).unwrap().next_ms, Some(LogTime(20_000)));
         log.wait(28_000).tick();
         assert_eq!(history(&log), [(20, submitted(1)), (25, submitted(2))]);
         assert_eq!(log.jobs().schedule("s").unwrap().1.next_ms, None);

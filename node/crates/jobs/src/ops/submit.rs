@@ -105,7 +105,7 @@ impl Jobs {
         at: At,
         events: &mut Vec<JobEvent>,
     ) -> Result<Vec<Submitted>, SubmitRefusal> {
-        self.keys.drop_expired(self.skipped.to_steady(at.now_ms), self.extra_moves(), &self.bounds, &mut self.ledger);
+        self.keys.drop_expired(self.skipped.to_steady(at.now), self.extra_moves(), &self.bounds, &mut self.ledger);
         if let Err(refusal) = self.check_bulk(jobs.clone(), read, at) {
             events.push(JobEvent::Refused { reason: refusal.to_string() });
             return Err(refusal);
@@ -142,7 +142,7 @@ impl Jobs {
             // A repeated idempotency key creates no job, so it needs no further checks.
             if let Some(key) = new.idempotency_key.as_deref() {
                 let digest = new.digest(options);
-                let known = self.known_key(key, at.now_ms).map(|entry| (entry.request_digest, entry.job));
+                let known = self.known_key(key, at.now).map(|entry| (entry.request_digest, entry.job));
                 match known.or_else(|| in_bulk.get(key).copied()) {
                     Some((other, job)) if other != digest => {
                         return Err(SubmitRefusal::KeyConflict {
@@ -194,7 +194,7 @@ impl Jobs {
     /// Submits one job that has passed the checks. A known idempotency key gets the reply of its first submit.
     fn submit_one(&mut self, new: &NewJob, options: &[JobOption], read: ParentsRead<'_>, at: At) -> Submitted {
         let key = new.idempotency_key.as_deref();
-        if let Some(first) = key.and_then(|key| self.known_key(key, at.now_ms)) {
+        if let Some(first) = key.and_then(|key| self.known_key(key, at.now)) {
             return Submitted { id: first.job, state: first.state, index: first.index, duplicate: true };
         }
         let submitted = if options.is_empty() {
@@ -204,7 +204,7 @@ impl Jobs {
         };
         if let Some(key) = &new.idempotency_key {
             let Submitted { id, state, index, .. } = submitted;
-            let at_ms = self.skipped.to_steady(at.now_ms);
+            let at_ms = self.skipped.to_steady(at.now);
             let entry = IdempotencyEntry { request_digest: new.digest(options), job: id, state, index, at_ms };
             self.keys.insert(key, entry, &mut self.ledger);
         }
@@ -254,6 +254,8 @@ pub fn validate_bulk<'a>(
 
 #[cfg(test)]
 mod tests {
+    use raftdeck_types::{LogTime, Millis};
+
     use crate::tests::*;
 
     #[test]
@@ -270,7 +272,7 @@ mod tests {
     fn a_run_at_time_in_the_past_counts_as_now() {
         let mut log = TestLog::new();
         let earlier = log.submit(job());
-        let past = log.submit(NewJob { run_at_ms: Some(1), ..job() });
+        let past = log.submit(NewJob { run_at_ms: Some(LogTime(1)), ..job() });
         assert_eq!(past.state, JobState::Available);
         assert_eq!(log.claim().job, earlier.id);
     }
@@ -278,12 +280,12 @@ mod tests {
     #[test]
     fn the_same_key_and_request_get_the_first_answer() {
         let mut log = TestLog::new();
-        let first = log.submit(NewJob { delay_ms: 5, ..keyed("k") });
+        let first = log.submit(NewJob { delay_ms: Millis(5), ..keyed("k") });
         log.wait(10).tick();
         let lease = log.claim();
         log.ack(lease, "").unwrap();
         log.write_all();
-        let again = log.submit(NewJob { delay_ms: 5, ..keyed("k") });
+        let again = log.submit(NewJob { delay_ms: Millis(5), ..keyed("k") });
         assert_eq!(again, Submitted { duplicate: true, ..first });
         assert_eq!(again.state, JobState::Scheduled);
         assert_eq!(log.jobs().queues().map(|(_, counts)| counts.get(JobState::Completed)).sum::<u64>(), 1);
@@ -325,7 +327,7 @@ mod tests {
         let mut log = TestLog::new();
         let day_ms = crate::limits::KEY_TTL_MS;
         log.submit(keyed("k"));
-        assert!(log.wait(day_ms - 1).submit(keyed("k")).duplicate);
+        assert!(log.wait((day_ms - Millis(1)).0).submit(keyed("k")).duplicate);
         assert!(!log.wait(1).submit(keyed("k")).duplicate);
         assert!(log.wait(1).submit(keyed("k")).duplicate);
     }
@@ -334,7 +336,7 @@ mod tests {
     fn a_duplicate_does_not_extend_the_time_of_its_key() {
         let mut log = TestLog::new();
         log.submit(keyed("k"));
-        assert!(log.wait(crate::limits::KEY_TTL_MS - 1).submit(keyed("k")).duplicate);
+        assert!(log.wait((crate::limits::KEY_TTL_MS - Millis(1)).0).submit(keyed("k")).duplicate);
         assert!(!log.wait(1).submit(keyed("k")).duplicate);
     }
 
@@ -354,7 +356,7 @@ mod tests {
         }
         log.write_all();
         assert!((10_000..25_000).contains(&log.jobs().live_bytes()));
-        log.stamp_ms = log.jobs().next_due_ms().unwrap();
+        log.stamp_ms = log.jobs().next_due_ms().unwrap().0;
         log.tick();
         log.write_all();
         assert_eq!((log.jobs().live_bytes(), log.jobs().next_due_ms()), (0, None));
@@ -377,7 +379,7 @@ mod tests {
     fn an_expired_key_that_was_not_dropped_yet_can_be_used_again() {
         let mut log = TestLog::with_bounds(|bounds| bounds.tick_moves_max = 1);
         log.try_submit(vec![keyed("a"), keyed("b"), keyed("c")]).unwrap();
-        log.wait(crate::limits::KEY_TTL_MS);
+        log.wait(crate::limits::KEY_TTL_MS.0);
         assert!(!log.submit(keyed("c")).duplicate);
         assert!(log.submit(keyed("c")).duplicate);
         log.submit(job());
@@ -399,17 +401,20 @@ mod tests {
             (NewJob { handler: "x".repeat(129).into(), ..job() }, "handler name is 129 bytes, the limit is 128"),
             (NewJob { priority: 10, ..job() }, "priority is 10, the limit is 9"),
             (NewJob { max_attempts: 0, ..job() }, "number of attempts is 0, the limits are 1 to 1000"),
-            (NewJob { timeout_ms: Some(0), ..job() }, "execution timeout is 0 ms, the limits are 1 to 86400000"),
             (
-                NewJob { delay_ms: 5, run_at_ms: Some(5), ..job() },
+                NewJob { timeout_ms: Some(Millis::ZERO), ..job() },
+                "execution timeout is 0 ms, the limits are 1 to 86400000",
+            ),
+            (
+                NewJob { delay_ms: Millis(5), run_at_ms: Some(LogTime(5)), ..job() },
                 "delay is 5 ms beside a run-at time, only one of the two may be given",
             ),
             (
-                NewJob { run_at_ms: Some(RUN_AT_MS_MAX + 1), ..job() },
+                NewJob { run_at_ms: Some(RUN_AT_MS_MAX + Millis(1)), ..job() },
                 "run-at time is 253402300800000 ms, the limit is 253402300799999",
             ),
             (
-                NewJob { backoff: Backoff::Fixed { delay_ms: RETRY_MS_MAX + 1 }, ..job() },
+                NewJob { backoff: Backoff::Fixed { delay_ms: RETRY_MS_MAX + Millis(1) }, ..job() },
                 "backoff is 2592000001 ms, the limit is 2592000000",
             ),
             (keyed(""), "idempotency key is empty, at least one character is needed"),

@@ -44,7 +44,7 @@ impl Readings {
         }
         // A repeated submit creates no jobs, so it gets its original reply even if the lock has since been lost.
         if let Some((reading, (lock, token))) = self.lock.zip(submit.fences().pop_first())
-            && !submit.is_repeat(jobs, at.now_ms)
+            && !submit.is_repeat(jobs, at.now)
         {
             jobs.check_fence(lock, token, reading, at)?;
         }

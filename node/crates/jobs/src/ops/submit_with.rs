@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use raftdeck_state_machine::{At, Feature};
-use raftdeck_types::{JobId, JobState, Name, scoped};
+use raftdeck_types::{JobId, JobState, LogTime, Name, scoped};
 
 use super::{Submit, SubmitRefusal};
 use crate::{
@@ -55,8 +55,8 @@ impl Submit {
     }
 
     /// Returns whether every job has a known idempotency key, in which case the submit creates no jobs.
-    pub fn is_repeat(&self, jobs: &Jobs, now_ms: u64) -> bool {
-        let is_known = |key: &str| jobs.known_key(key, now_ms).is_some();
+    pub fn is_repeat(&self, jobs: &Jobs, now: LogTime) -> bool {
+        let is_known = |key: &str| jobs.known_key(key, now).is_some();
         self.jobs.iter().all(|(job, _)| job.idempotency_key.as_deref().is_some_and(is_known))
     }
 
@@ -81,7 +81,7 @@ impl Jobs {
         match option {
             JobOption::Unique(unique) => {
                 let key = unique.key.clone();
-                let holder = self.holder(&new.queue, unique, at.now_ms).map(|holder| holder.id);
+                let holder = self.holder(&new.queue, unique, at.now).map(|holder| holder.id);
                 let holder = holder.or_else(|| in_bulk.get(&(&*new.queue, &*unique.key)).copied());
                 // An id from `self.next_id` on belongs to an earlier job of this request, which cannot have started.
                 match holder {
@@ -158,10 +158,10 @@ impl Jobs {
     ) -> Submitted {
         let unique =
             options.iter().find_map(|option| if let JobOption::Unique(unique) = option { Some(unique) } else { None });
-        let forward_ms = self.rewinds.forward_ms(at.now_ms);
+        let forward_ms = self.rewinds.to_forward(at.now);
         self.uniques.drop_ended(forward_ms, self.extra_moves(), &mut self.ledger);
         if let Some(unique) = unique
-            && let Some(holder) = self.holder(&new.queue, unique, at.now_ms)
+            && let Some(holder) = self.holder(&new.queue, unique, at.now)
         {
             return self.submit_duplicate(holder, new, options, unique.if_exists, at);
         }
@@ -214,6 +214,8 @@ impl Jobs {
 
 #[cfg(test)]
 mod tests {
+    use raftdeck_types::{LogTime, Millis};
+
     use crate::tests::*;
 
     fn unique(until: Until, if_exists: IfExists) -> JobOption {
@@ -240,7 +242,7 @@ mod tests {
         };
         assert_eq!(again(Until::Finished), [1, 1, 1, 2, 2]);
         assert_eq!(again(Until::Started), [1, 1, 2, 2, 2]);
-        assert_eq!(again(Until::Time { period_ms: 100 }), [1, 1, 1, 1, 2]);
+        assert_eq!(again(Until::Time { period_ms: Millis(100) }), [1, 1, 1, 1, 2]);
     }
 
     #[test]
@@ -255,7 +257,7 @@ mod tests {
     #[test]
     fn a_replaced_job_gets_the_new_work_and_a_debounced_one_the_new_time() {
         let submit = |log: &mut TestLog, if_exists, payload: &'static str| {
-            let new = NewJob { payload: payload.into(), delay_ms: 100, ..job() };
+            let new = NewJob { payload: payload.into(), delay_ms: Millis(100), ..job() };
             log.submit_with(new, vec![unique(Until::Finished, if_exists)])
         };
         for (if_exists, run_at_ms) in [(IfExists::Replace, 1100), (IfExists::Debounce, 1150)] {
@@ -264,7 +266,7 @@ mod tests {
             let second = submit(log.wait(50), if_exists, "new").unwrap();
             assert_eq!((second.id, second.duplicate), (JobId(1), true));
             let job = log.job(JobId(1));
-            assert_eq!((job.payload.stored(), job.run_at_ms), (b"new".as_ref(), run_at_ms));
+            assert_eq!((job.payload.stored(), job.run_at_ms.0), (b"new".as_ref(), run_at_ms));
             log.wait(100).tick();
             log.claim();
             let refusal = submit(&mut log, if_exists, "late").unwrap_err();
@@ -310,7 +312,7 @@ mod tests {
         }
         log.fail_with(first, None, true).unwrap();
         assert_eq!(log.state(JobId(3)), JobState::Cancelled);
-        assert_eq!((log.state(JobId(4)), log.jobs().next_due_ms()), (JobState::Blocked, Some(0)));
+        assert_eq!((log.state(JobId(4)), log.jobs().next_due_ms()), (JobState::Blocked, Some(LogTime::ZERO)));
         assert_eq!((log.tick(), log.tick(), log.tick()), (2, 1, 0));
         assert_eq!(log.job(JobId(6)).history.last().unwrap().note, "job 5 is cancelled");
     }
@@ -344,11 +346,12 @@ mod tests {
             log.submit_with(NewJob { delay_ms, ..job() }, vec![JobOption::Event("e".into())]).unwrap().id
         };
         assert_eq!(signal_event(&mut log), Reply::EventSent { waiting: 0 });
-        let (now, later, retried) = (submit(&mut log, 0), submit(&mut log, 50), submit(&mut log, 50));
+        let (now, later, retried) =
+            (submit(&mut log, Millis::ZERO), submit(&mut log, Millis(50)), submit(&mut log, Millis(50)));
         assert_eq!(log.retry(retried), Ok(RetryOutcome::Overrode), "an operator need not wait");
         assert_eq!(signal_event(log.wait(10)), Reply::EventSent { waiting: 2 });
         assert_eq!((log.state(now), log.state(later)), (JobState::Available, JobState::Scheduled));
-        let next = submit(&mut log, 0);
+        let next = submit(&mut log, Millis::ZERO);
         assert_eq!(log.state(next), JobState::Blocked, "it waits for the next event");
         log.cancel(next).unwrap();
         assert_eq!(signal_event(&mut log), Reply::EventSent { waiting: 0 });

@@ -25,9 +25,9 @@ impl JobOp for Tick {
     fn apply(&self, jobs: &mut Jobs, at: At, events: &mut Vec<JobEvent>) -> Self::Reply {
         // Drop expired idempotency keys, unique keys and worker registrations, and continue applying any changed queue
         // limits. Steady time is the log's time without the jumps of the leaders' clocks.
-        let steady_ms = jobs.skipped.to_steady(at.now_ms);
+        let steady_ms = jobs.skipped.to_steady(at.now);
         jobs.keys.drop_expired(steady_ms, jobs.moves_max(), &jobs.bounds, &mut jobs.ledger);
-        let forward_ms = jobs.rewinds.forward_ms(at.now_ms);
+        let forward_ms = jobs.rewinds.to_forward(at.now);
         if jobs.format.has(Feature::FairSteps) {
             jobs.uniques.drop_ended(forward_ms, jobs.moves_max(), &mut jobs.ledger);
             jobs.continue_limit_sweeps(forward_ms);
@@ -54,7 +54,7 @@ impl Jobs {
         let mut moved = 0;
         while moved < self.bounds.tick_moves_max
             && self.tick_has_budget()
-            && let Some((_, id)) = self.due.first(self.skipped).filter(|(due_ms, _)| *due_ms <= at.now_ms)
+            && let Some((_, id)) = self.due.first(self.skipped).filter(|(due_ms, _)| *due_ms <= at.now)
         {
             self.change_in_tick(id, Affected::All, at, |job| job.come_due(at));
             moved += 1;
@@ -67,7 +67,7 @@ impl Jobs {
         let mut moved = 0;
         loop {
             let budget = (self.moves_max() - moved) as usize;
-            let round = Vec::from_iter(self.due.round(self.skipped, at.now_ms).take(budget));
+            let round = Vec::from_iter(self.due.round(self.skipped, at.now).take(budget));
             if round.is_empty() {
                 return moved;
             }
@@ -99,14 +99,16 @@ impl Jobs {
 
 #[cfg(test)]
 mod tests {
+    use raftdeck_types::{LogTime, Millis};
+
     use crate::tests::*;
 
     #[test]
     fn a_delayed_job_is_scheduled_until_a_tick_at_its_time() {
         let mut log = TestLog::new();
-        let made = log.submit(NewJob { delay_ms: 500, ..job() });
+        let made = log.submit(NewJob { delay_ms: Millis(500), ..job() });
         assert_eq!(made.state, JobState::Scheduled);
-        assert_eq!(log.jobs().next_due_ms(), Some(1500));
+        assert_eq!(log.jobs().next_due_ms(), Some(LogTime(1500)));
         assert!(!log.jobs().claimable(&claim_of(&[], &["h".into()])));
         assert_eq!(log.wait(499).tick(), 0);
         assert_eq!(log.wait(1).tick(), 1);
@@ -119,10 +121,10 @@ mod tests {
     fn a_tick_moves_a_limited_number_of_jobs() {
         let mut log = TestLog::with_bounds(|bounds| bounds.tick_moves_max = 2);
         for _ in 0..3 {
-            log.submit(NewJob { delay_ms: 5, ..job() });
+            log.submit(NewJob { delay_ms: Millis(5), ..job() });
         }
         assert_eq!(log.wait(5).tick(), 2);
-        assert_eq!(log.jobs().next_due_ms(), Some(1005));
+        assert_eq!(log.jobs().next_due_ms(), Some(LogTime(1005)));
         assert_eq!(log.tick(), 1);
         assert_eq!(log.tick(), 0);
     }
@@ -133,7 +135,7 @@ mod tests {
         for format in [LogFormat(4), LogFormat::NEWEST] {
             let mut log = TestLog::of_format(format);
             for _ in 0..20 {
-                log.submit(NewJob { delay_ms: 5, payload: vec![7; 1 << 20].into(), ..job() });
+                log.submit(NewJob { delay_ms: Millis(5), payload: vec![7; 1 << 20].into(), ..job() });
             }
             let changes = log.machine.take_changes();
             log.machine.persisted(&changes);
@@ -150,7 +152,7 @@ mod tests {
     #[test]
     fn a_zero_backoff_ends_in_available_within_one_tick() {
         let mut log = TestLog::new();
-        let lease = log.running(NewJob { backoff: Backoff::Fixed { delay_ms: 0 }, ..job() });
+        let lease = log.running(NewJob { backoff: Backoff::Fixed { delay_ms: Millis::ZERO }, ..job() });
         assert_eq!(log.wait(30_000).tick(), 2);
         assert_eq!(log.state(lease.job), JobState::Available);
     }
@@ -176,9 +178,9 @@ mod tests {
     #[test]
     fn an_attempt_that_takes_too_long_ends_although_its_worker_is_alive() {
         let mut log = TestLog::new();
-        let lease = log.running(NewJob { timeout_ms: Some(40_000), ..job() });
+        let lease = log.running(NewJob { timeout_ms: Some(Millis(40_000)), ..job() });
         log.wait(20_000).heartbeat(lease).unwrap();
-        assert_eq!(log.jobs().next_due_ms(), Some(41_000));
+        assert_eq!(log.jobs().next_due_ms(), Some(LogTime(41_000)));
         log.wait(20_000).tick();
         assert_eq!(log.state(lease.job), JobState::Retryable);
         assert_eq!(log.job(lease.job).end.error.as_deref(), Some("timed out: attempt 1 took over 40000 ms"));
@@ -190,7 +192,7 @@ mod tests {
     fn an_attempt_ends_by_timeout_or_expiry_whichever_comes_first() {
         for (timeout_ms, reason) in [(29_999, "timed_out"), (30_000, "timed_out"), (30_001, "lease_expired")] {
             let mut log = TestLog::new();
-            let lease = log.running(NewJob { timeout_ms: Some(timeout_ms), ..job() });
+            let lease = log.running(NewJob { timeout_ms: Some(Millis(timeout_ms)), ..job() });
             log.wait(90_000).tick();
             assert_eq!(log.history_of(lease.job), ["submitted", "claimed", reason]);
         }

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use raftdeck_state_machine::{At, Footprint, tree_bytes};
-use raftdeck_types::Name;
+use raftdeck_types::{LogTime, Name};
 use serde::{Deserialize, Serialize};
 
 use super::job_op::JobOp;
@@ -24,7 +24,7 @@ const SAMPLES_MAX: u64 = 1_000;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Trim {
     /// Only set in logs before format 6, in which each replica deleted jobs by its own settings. It has no effect.
-    pub before_ms: u64,
+    pub before_ms: LogTime,
     pub expiries: Vec<Expiry>,
 }
 
@@ -35,7 +35,7 @@ pub struct Expiry {
     /// Deletes the jobs up to and including this `finish_seq`.
     pub through_seq: u64,
     /// Also deletes the jobs that finished before this log time. Only set in logs before format 9.
-    pub before_ms: u64,
+    pub before_ms: LogTime,
 }
 
 impl Footprint for Expiry {
@@ -107,11 +107,11 @@ pub struct Stride {
     /// The `finish_seq` of the last job.
     pub through_seq: u64,
     /// When the last job finished. It never decreases within a sample.
-    pub finished_ms: u64,
+    pub finished_ms: LogTime,
 }
 
 impl Trim {
-    pub fn before(before_ms: u64) -> Trim {
+    pub fn before(before_ms: LogTime) -> Trim {
         Trim { before_ms, ..Trim::default() }
     }
 
@@ -162,7 +162,7 @@ impl JobOp for Trim {
             jobs.expiries.push(Expiry {
                 queues: expiry.queues.clone(),
                 through_seq: expiry.through_seq.min(jobs.finish_seq),
-                before_ms: expiry.before_ms.min(at.now_ms),
+                before_ms: expiry.before_ms.min(at.now),
             });
         }
     }
@@ -179,7 +179,7 @@ mod tests {
         for chunk in times[..times.len().min(asked as usize)].chunks(Trim::stride(asked) as usize) {
             let jobs = chunk.len() as u64;
             through_seq += jobs;
-            oldest.push(Stride { jobs, through_seq, finished_ms: chunk[chunk.len() - 1] });
+            oldest.push(Stride { jobs, through_seq, finished_ms: LogTime(chunk[chunk.len() - 1]) });
         }
         RetentionSample { jobs: times.len() as u64, oldest }
     }

@@ -18,7 +18,7 @@ mod zone;
 use jiff::tz::TimeZone;
 use raftdeck_state_machine::{Footprint, Map, Set, Table, Tracked, digest, footprint};
 use raftdeck_types::{
-    JobId, Name, Subject,
+    JobId, LogTime, Millis, Name, Subject,
     validation::{Invalid, at_most},
 };
 use serde::{Deserialize, Serialize};
@@ -45,11 +45,11 @@ pub struct Schedule {
     pub overlap: Overlap,
     pub catch_up: CatchUp,
     /// Missed runs that are older than this are not made up.
-    pub catch_up_ms: u64,
+    pub catch_up_ms: Millis,
     /// Maximum jitter for each job. The actual delay is a hash of the schedule's name and the scheduled time.
-    pub jitter_ms: u64,
-    pub start_ms: Option<u64>,
-    pub end_ms: Option<u64>,
+    pub jitter_ms: Millis,
+    pub start_ms: Option<LogTime>,
+    pub end_ms: Option<LogTime>,
     /// Serialized separately, after the enclosing value, so that the formats of release 0.2.0 stay unchanged.
     #[serde(skip)]
     pub extras: Extras,
@@ -84,7 +84,7 @@ choice! {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScheduleState {
     /// When the schedule fires next. `None` while it is paused, and after its last run.
-    pub next_ms: Option<u64>,
+    pub next_ms: Option<LogTime>,
     /// The reason for the pause, if the schedule is paused. May be empty.
     pub paused: Option<String>,
     pub last_job: Option<JobId>,
@@ -171,7 +171,7 @@ pub(crate) struct Schedules {
     pub(crate) states: Tracked<StateTable>,
     pub(crate) fires: Tracked<FireTable>,
     /// The schedules, ordered by when they fire next.
-    pub(crate) due: Set<(u64, Name)>,
+    pub(crate) due: Set<(LogTime, Name)>,
     /// The parsed time zone of each schedule.
     zones: Map<Name, LoadedZone>,
 }
@@ -205,35 +205,35 @@ impl Schedule {
         at_most(Subject::CronExpression, self.expression.len(), NAME_BYTES_MAX, " bytes")?;
         at_most(Subject::CatchUpTime, self.catch_up_ms, CATCH_UP_MS_MAX, " ms")?;
         at_most(Subject::Jitter, self.jitter_ms, JITTER_MS_MAX, " ms")?;
-        at_most(Subject::StartTime, self.start_ms.unwrap_or(0), RUN_AT_MS_MAX, " ms")?;
-        at_most(Subject::EndTime, self.end_ms.unwrap_or(0), RUN_AT_MS_MAX, " ms")?;
+        at_most(Subject::StartTime, self.start_ms.unwrap_or(LogTime::ZERO), RUN_AT_MS_MAX, " ms")?;
+        at_most(Subject::EndTime, self.end_ms.unwrap_or(LogTime::ZERO), RUN_AT_MS_MAX, " ms")?;
         let wrong = |what, value, limit: &str| Err(Invalid { what, value, limit: limit.into() });
         self.extras.validate()?;
         if self.job.idempotency_key.is_some() || self.job.run_at_ms.is_some() {
             return wrong(Subject::JobOfSchedule, "with a time or an idempotency key".into(), "the schedule sets both");
         }
-        if self.next_ms(&self.zone.load(), 0).is_none() {
+        if self.next_ms(&self.zone.load(), LogTime::ZERO).is_none() {
             return wrong(Subject::CronExpression, format!("{:?}", self.expression), "no such time ever comes");
         }
         Ok(())
     }
 
     /// Returns the first scheduled time after `after_ms`.
-    fn next_ms(&self, zone: &TimeZone, after_ms: u64) -> Option<u64> {
-        let after_ms = after_ms.max(self.start_ms.unwrap_or(0).saturating_sub(1));
+    fn next_ms(&self, zone: &TimeZone, after_ms: LogTime) -> Option<LogTime> {
+        let after_ms = after_ms.max(self.start_ms.unwrap_or(LogTime::ZERO) - Millis(1));
         let next_s = match self.extras.every_s {
             Some(every_s) => {
                 // Runs are at `first_s` plus a multiple of the interval. `passed` counts those up to `after_ms`.
-                let first_s = self.start_ms.unwrap_or(0).div_ceil(1000);
-                let passed = (after_ms / 1000).checked_sub(first_s).map_or(0, |since_s| since_s / every_s.get() + 1);
+                let first_s = self.start_ms.unwrap_or(LogTime::ZERO).0.div_ceil(1000);
+                let passed = (after_ms.0 / 1000).checked_sub(first_s).map_or(0, |since_s| since_s / every_s.get() + 1);
                 first_s.saturating_add(passed.saturating_mul(every_s.get()))
             }
             None => {
-                let next_s = zone::next(&self.cron, zone, self.clock_change, i64::try_from(after_ms / 1000).ok()?)?;
+                let next_s = zone::next(&self.cron, zone, self.clock_change, i64::try_from(after_ms.0 / 1000).ok()?)?;
                 u64::try_from(next_s).ok()?
             }
         };
-        Some(next_s.saturating_mul(1000)).filter(|next_ms| self.end_ms.is_none_or(|end_ms| *next_ms <= end_ms))
+        Some(LogTime(next_s.saturating_mul(1000))).filter(|next_ms| self.end_ms.is_none_or(|end_ms| *next_ms <= end_ms))
     }
 }
 
@@ -260,18 +260,18 @@ impl Schedules {
         self.table.digest().wrapping_add(self.states.digest()).wrapping_add(self.fires.digest())
     }
 
-    pub(crate) fn due_ms(&self) -> Option<u64> {
+    pub(crate) fn due_ms(&self) -> Option<LogTime> {
         self.due.first().map(|(due_ms, _)| *due_ms)
     }
 
     /// Adds or replaces a schedule, keeping its history.
-    pub(crate) fn set(&mut self, name: &Name, schedule: Schedule, now_ms: u64) {
+    pub(crate) fn set(&mut self, name: &Name, schedule: Schedule, now: LogTime) {
         self.zones.insert(name.clone(), LoadedZone::of(&schedule));
         self.table.insert(name.clone(), Stored(schedule));
         if self.states.get(name).is_none() {
             self.states.insert(name.clone(), ScheduleState::new());
         }
-        self.plan(name, now_ms);
+        self.plan(name, now);
     }
 
     /// Creates a paused state for a schedule whose state was lost, keeping its history.
@@ -282,11 +282,11 @@ impl Schedules {
     }
 
     /// Pauses a schedule with the given note, or resumes it if `note` is `None`.
-    pub(crate) fn pause(&mut self, name: &Name, note: Option<String>, now_ms: u64) {
+    pub(crate) fn pause(&mut self, name: &Name, note: Option<String>, now: LogTime) {
         if let Some(state) = self.states.get_mut(name) {
             state.paused = note;
         }
-        self.plan(name, now_ms);
+        self.plan(name, now);
     }
 
     pub(crate) fn remove(&mut self, name: &Name) {
@@ -301,8 +301,8 @@ impl Schedules {
     }
 
     /// Returns the scheduled times in `from_ms..=until_ms`.
-    pub(crate) fn times(&self, name: &Name, from_ms: u64, until_ms: u64) -> impl Iterator<Item = u64> {
-        let first = self.next_after(name, from_ms.saturating_sub(1));
+    pub(crate) fn times(&self, name: &Name, from_ms: LogTime, until_ms: LogTime) -> impl Iterator<Item = LogTime> {
+        let first = self.next_after(name, from_ms - Millis(1));
         let times = std::iter::successors(first, |time_ms| self.next_after(name, *time_ms));
         times.take_while(move |time_ms| *time_ms <= until_ms)
     }
@@ -315,22 +315,22 @@ impl Schedules {
     }
 
     /// Returns the part of a schedule's history that is later than `after_ms`, oldest first.
-    pub(crate) fn history_after(&self, name: &str, after_ms: u64) -> impl Iterator<Item = (&Name, &Fire)> {
+    pub(crate) fn history_after(&self, name: &str, after_ms: LogTime) -> impl Iterator<Item = (&Name, &Fire)> {
         let of_schedule = format!("{name} ");
         self.fires.after(&fire_key(name, after_ms)).take_while(move |(key, _)| key.starts_with(&of_schedule))
     }
 
     /// Returns the outcome of a scheduled time, if it is still in the history.
-    pub(crate) fn fire_at(&self, name: &str, time_ms: u64) -> Option<&Fire> {
+    pub(crate) fn fire_at(&self, name: &str, time_ms: LogTime) -> Option<&Fire> {
         self.fires.get(&fire_key(name, time_ms))
     }
 
-    pub(crate) fn next_after(&self, name: &Name, after_ms: u64) -> Option<u64> {
+    pub(crate) fn next_after(&self, name: &Name, after_ms: LogTime) -> Option<LogTime> {
         self.get(name)?.next_ms(&self.zones.get(name)?.zone, after_ms)
     }
 
     /// Advances the schedule to its first time after `after_ms`. A paused schedule has no next time.
-    pub(crate) fn plan(&mut self, name: &Name, after_ms: u64) {
+    pub(crate) fn plan(&mut self, name: &Name, after_ms: LogTime) {
         let is_paused = self.states.get(name).is_none_or(|state| state.paused.is_some());
         let next_ms = if is_paused { None } else { self.next_after(name, after_ms) };
         self.set_next(name, next_ms);
@@ -338,14 +338,14 @@ impl Schedules {
 
     /// Keeps an overdue time when a schedule is replaced, if the new definition also has that time. Otherwise, editing
     /// a schedule's payload would drop the runs that it still has to make up.
-    pub(crate) fn keep_next(&mut self, name: &Name, next_ms: u64, now_ms: u64) {
-        if next_ms <= now_ms && self.next_after(name, next_ms.saturating_sub(1)) == Some(next_ms) {
+    pub(crate) fn keep_next(&mut self, name: &Name, next_ms: LogTime, now: LogTime) {
+        if next_ms <= now && self.next_after(name, next_ms - Millis(1)) == Some(next_ms) {
             self.set_next(name, Some(next_ms));
         }
     }
 
     /// Sets a schedule's next time, and keeps the `due` index up to date.
-    fn set_next(&mut self, name: &Name, next_ms: Option<u64>) {
+    fn set_next(&mut self, name: &Name, next_ms: Option<LogTime>) {
         let Some(state) = self.states.get_mut(name) else { return };
         if let Some(before_ms) = std::mem::replace(&mut state.next_ms, next_ms) {
             self.due.remove(&(before_ms, name.clone()));
@@ -355,11 +355,11 @@ impl Schedules {
 }
 
 /// Builds a history key. The time is padded to 15 digits, enough for the year 9999, so that keys sort by time.
-pub(crate) fn fire_key(name: &str, time_ms: u64) -> Name {
+pub(crate) fn fire_key(name: &str, time_ms: LogTime) -> Name {
     format!("{name} {time_ms:015}").into()
 }
 
 /// Extracts the time from a history key.
-pub(crate) fn time_of(key: &str) -> u64 {
-    key.rsplit(' ').next().and_then(|time_ms| time_ms.parse().ok()).unwrap_or(0)
+pub(crate) fn time_of(key: &str) -> LogTime {
+    key.rsplit(' ').next().and_then(|time_ms| time_ms.parse().ok()).map_or(LogTime::ZERO, LogTime)
 }

@@ -2,11 +2,7 @@
 
 use std::num::NonZeroU64;
 
-use raftdeck_types::{
-    Subject,
-    duration::{self, millis},
-    validation::Invalid,
-};
+use raftdeck_types::{Millis, Subject, duration, validation::Invalid};
 
 use super::Cron;
 use crate::limits::DELAY_MS_MAX;
@@ -34,7 +30,7 @@ impl<'a> Timing<'a> {
             return Ok(Timing { zone, expression, cron: Cron::parse(expression)?, every_s: None });
         };
         let every =
-            duration::parse(interval).filter(|every| every.subsec_nanos() == 0 && millis(*every) <= DELAY_MS_MAX);
+            duration::parse(interval).filter(|every| every.subsec_nanos() == 0 && Millis::from(*every) <= DELAY_MS_MAX);
         let every_s = every.and_then(|every| NonZeroU64::new(every.as_secs())).ok_or_else(|| Invalid {
             what: Subject::Interval,
             value: format!("{:?}", interval.trim()),

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use raftdeck_state_machine::{Map, footprint};
-use raftdeck_types::{JobId, JobState, Name};
+use raftdeck_types::{JobId, JobState, LogTime, Millis, Name};
 
 use super::losses::{Losses, Series};
 use crate::{
@@ -18,20 +18,20 @@ use crate::{
 const OUTCOME_WINDOW: u32 = 20;
 
 /// A job that starts within this time has barely waited, so its worker must have been idle.
-pub(super) const SHORT_WAIT_MS: u64 = 2_000;
+pub(super) const SHORT_WAIT_MS: Millis = Millis(2_000);
 
 /// Recent activity of one flow (queue and handler).
 #[derive(Clone, Debug, Default)]
 pub struct Activity {
     pub last_start: Option<WorkerEvent>,
     pub last_start_needed_labels: bool,
-    pub last_completion_ms: u64,
+    pub last_completion_ms: LogTime,
     /// The number of failed or snoozed attempts since the last completion.
     pub setbacks_in_a_row: u64,
     pub last_setback: Option<Setback>,
     /// The number of jobs completed since this replica started counting.
     pub completed: u64,
-    pub last_run_ms: Option<u64>,
+    pub last_run_ms: Option<Millis>,
     pub losses: Losses,
     pub outcomes: Outcomes,
 }
@@ -39,13 +39,13 @@ pub struct Activity {
 #[derive(Clone, Debug)]
 pub struct WorkerEvent {
     pub worker: Name,
-    pub at_ms: u64,
+    pub at_ms: LogTime,
 }
 
 /// Tracks a schedule's discarded jobs since its last completed job.
 #[derive(Clone, Copy, Debug)]
 pub struct LostRuns {
-    pub first_ms: u64,
+    pub first_ms: LogTime,
     pub last_job: JobId,
 }
 
@@ -83,10 +83,10 @@ impl Outcomes {
 /// The last job that a worker has started.
 #[derive(Clone, Debug)]
 pub struct LastStart {
-    pub at_ms: u64,
+    pub at_ms: LogTime,
     pub queue: Name,
     /// How long the job had been available.
-    pub(super) waited_ms: u64,
+    pub(super) waited_ms: Millis,
     pub(super) priority: u8,
     /// The worker's presence at the time its registration expired.
     pub(super) presence: Presence,
@@ -116,12 +116,12 @@ footprint!(Overall { starts, continued, schedules });
 
 impl Overall {
     /// Records a job as the last one that a worker has started.
-    pub(super) fn started(&mut self, worker: &Name, job: &Job, now_ms: u64) {
+    pub(super) fn started(&mut self, worker: &Name, job: &Job, now: LogTime) {
         let start = LastStart {
-            at_ms: now_ms,
+            at_ms: now,
             queue: job.queue.clone(),
             presence: Presence::Unregistered,
-            waited_ms: now_ms.saturating_sub(job.available_since_ms()),
+            waited_ms: now - job.available_since_ms(),
             priority: job.priority,
         };
         if let Some(mut last) = self.starts.get_mut(worker) {
@@ -136,7 +136,7 @@ impl Overall {
     }
 
     /// Records a finished job of a schedule. If the job ends a series of lost runs, returns that series.
-    pub(super) fn finished(&mut self, job: &Job, now_ms: u64) -> Option<LostRuns> {
+    pub(super) fn finished(&mut self, job: &Job, now: LogTime) -> Option<LostRuns> {
         let (name, _) = job.options.scheduled()?;
         let mut recovered = None;
         match job.state {
@@ -145,7 +145,7 @@ impl Overall {
                 self.schedules.insert(name.clone(), None);
             }
             JobState::Discarded => {
-                let first_ms = self.schedules.get(name).copied().flatten().map_or(now_ms, |lost| lost.first_ms);
+                let first_ms = self.schedules.get(name).copied().flatten().map_or(now, |lost| lost.first_ms);
                 self.schedules.insert(name.clone(), Some(LostRuns { first_ms, last_job: job.id }));
             }
             _ => {}
@@ -158,23 +158,23 @@ impl Overall {
 }
 
 impl Activity {
-    pub(super) fn started(&mut self, job: &Job, worker: &Name, now_ms: u64) {
+    pub(super) fn started(&mut self, job: &Job, worker: &Name, now: LogTime) {
         self.last_start_needed_labels = job.options.needs().next().is_some();
-        self.last_start = Some(WorkerEvent { worker: worker.clone(), at_ms: now_ms });
+        self.last_start = Some(WorkerEvent { worker: worker.clone(), at_ms: now });
     }
 
-    pub(super) fn completed(&mut self, job: &Job, attempt: &WorkerEvent, now_ms: u64) {
+    pub(super) fn completed(&mut self, job: &Job, attempt: &WorkerEvent, now: LogTime) {
         self.completed += 1;
-        self.last_completion_ms = now_ms;
+        self.last_completion_ms = now;
         self.setbacks_in_a_row = 0;
         self.losses.completed(job, &attempt.worker);
         self.outcomes.push(false);
-        self.last_run_ms = Some(now_ms.saturating_sub(attempt.at_ms));
+        self.last_run_ms = Some(now - attempt.at_ms);
     }
 
     /// Records a failed attempt. `attempt` has its worker and start time.
-    pub(super) fn failed(&mut self, job: &Job, attempt: &WorkerEvent, now_ms: u64) {
-        let event = Series::of(job.id, Some(attempt.worker.clone()), self.completed, now_ms);
+    pub(super) fn failed(&mut self, job: &Job, attempt: &WorkerEvent, now: LogTime) {
+        let event = Series::of(job.id, Some(attempt.worker.clone()), self.completed, now);
         let mut since_claim = job.history.iter().rev().take_while(|event| event.what != HistoryKind::Claimed);
         if since_claim.any(|event| event.what == HistoryKind::LeaseExpired) {
             // Count jobs that lost their leases together only once. A dead machine is not the handler's fault.
@@ -189,8 +189,8 @@ impl Activity {
         self.losses.failed(event);
     }
 
-    pub(super) fn discarded(&mut self, job: &Job, tolerated_ppm: Option<u32>, now_ms: u64) {
-        let event = Series::of(job.id, None, self.completed, now_ms);
+    pub(super) fn discarded(&mut self, job: &Job, tolerated_ppm: Option<u32>, now: LogTime) {
+        let event = Series::of(job.id, None, self.completed, now);
         self.losses.discarded(event, job, tolerated_ppm);
     }
 }

@@ -6,7 +6,7 @@
 
 use std::ops::Bound::{Excluded, Included, Unbounded};
 
-use raftdeck_types::{JobId, JobState, Name};
+use raftdeck_types::{JobId, JobState, LogTime, Name};
 
 use super::Jobs;
 use crate::{
@@ -32,7 +32,7 @@ pub struct Backlog<'a> {
     pub queue: &'a str,
     pub jobs: u64,
     /// The time since which the oldest job has waited.
-    pub oldest_ms: u64,
+    pub oldest_ms: LogTime,
     /// The priority of the job that starts next.
     pub priority: u8,
 }

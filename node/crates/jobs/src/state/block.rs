@@ -12,7 +12,7 @@
 use std::{collections::BTreeMap, ops::Range};
 
 use raftdeck_state_machine::{DecodeError, decode, encode};
-use raftdeck_types::{JobId, JobState, Name};
+use raftdeck_types::{JobId, JobState, LogTime, Name};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -52,7 +52,7 @@ pub(crate) struct Kind {
     pub(crate) priority: u8,
     pub(crate) state: JobState,
     /// Each job's slot in the page, and its `run_at_ms`.
-    pub(super) jobs: Vec<(u8, u64)>,
+    pub(super) jobs: Vec<(u8, LogTime)>,
 }
 
 impl Summary {
@@ -118,7 +118,7 @@ impl Block {
     }
 
     /// Returns the `run_at_ms` and id of each job of a kind.
-    pub(crate) fn jobs(&self, kind: &Kind) -> impl ExactSizeIterator<Item = (u64, JobId)> {
+    pub(crate) fn jobs(&self, kind: &Kind) -> impl ExactSizeIterator<Item = (LogTime, JobId)> {
         kind.jobs.iter().map(|(slot, run_at_ms)| (*run_at_ms, JobId(self.number * PAGE_SLOTS + u64::from(*slot))))
     }
 

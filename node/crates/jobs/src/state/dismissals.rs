@@ -7,7 +7,7 @@
 
 use std::collections::VecDeque;
 
-use raftdeck_types::JobId;
+use raftdeck_types::{JobId, LogTime};
 
 use crate::job::FinishedJobs;
 
@@ -33,7 +33,7 @@ impl Dismissals {
     }
 
     /// Returns whether a job that was lost at `lost_ms` has been dismissed, by id or as part of a set.
-    pub(super) fn cover(&self, queue: &str, job: JobId, lost_ms: u64) -> bool {
+    pub(super) fn cover(&self, queue: &str, job: JobId, lost_ms: LogTime) -> bool {
         let covers =
             |set: &FinishedJobs| set.queue.as_ref().is_none_or(|only| only == queue) && lost_ms < set.before_ms;
         self.jobs.contains(&job) || self.sets.iter().any(covers)

@@ -9,6 +9,7 @@ use std::{
     sync::Arc,
 };
 
+use raftdeck_state_machine::Skipped;
 use raftdeck_types::{JobId, JobState};
 
 use super::{
@@ -29,6 +30,8 @@ pub struct Excerpt {
     pub deleted: Vec<FinishedJobs>,
     /// Jobs whose finished record in the state database is obsolete.
     pub withdrawn: BTreeSet<JobId>,
+    /// Converts the times of leases to log time.
+    pub skipped: Skipped,
     warm: BTreeMap<JobId, Arc<Job>>,
     pages: BTreeMap<u64, Page>,
 }
@@ -61,14 +64,12 @@ impl Jobs {
             finished.get(JOBS_MAX - 1).map(|job| job.id),
             withdrawn.get(JOBS_MAX - 1).copied(),
         ];
-        // Convert the leases of running jobs to log time, which is what clients see.
-        let shown =
-            |job: Arc<Job>| (job.id, if job.lease.is_some() { Arc::new(self.with_log_times(&job)) } else { job });
         Excerpt {
             ids: truncated_at.into_iter().flatten().max().unwrap_or(JobId(0))..before,
             deleted: self.deleted.clone(),
             withdrawn: withdrawn.into_iter().collect(),
-            warm: live.into_iter().chain(finished).map(shown).collect(),
+            skipped: self.skipped,
+            warm: live.into_iter().chain(finished).map(|job| (job.id, job)).collect(),
             pages: pages.into_iter().collect(),
         }
     }

@@ -6,7 +6,7 @@
 //! After log time has gone back, a schedule may meet times that have already run. See [`Jobs::has_run_before_rewind`].
 
 use raftdeck_state_machine::{At, Feature};
-use raftdeck_types::{JobId, JobState, Name};
+use raftdeck_types::{JobId, JobState, LogTime, Millis, Name};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Jobs, ledger::ResourceKind};
@@ -48,17 +48,16 @@ pub(crate) enum RunPlan {
 impl Jobs {
     /// Fires the most overdue schedule, and adds its job (if any) to `submitted`. Returns false if no schedule is due.
     pub(crate) fn fire_due(&mut self, at: At, submitted: &mut Vec<JobId>) -> bool {
-        let Some((due_ms, name)) = self.schedules.due.first().filter(|(due_ms, _)| *due_ms <= at.now_ms).cloned()
-        else {
+        let Some((due_ms, name)) = self.schedules.due.first().filter(|(due_ms, _)| *due_ms <= at.now).cloned() else {
             return false;
         };
-        let from_ms = self.schedules.runs_from_ms(&name, due_ms, at.now_ms);
-        let has_run = self.has_run_before_rewind(&name, due_ms, at.now_ms);
+        let from_ms = self.schedules.runs_from_ms(&name, due_ms, at.now);
+        let has_run = self.has_run_before_rewind(&name, due_ms, at.now);
         if due_ms < from_ms {
             if !has_run {
                 self.record_fire(&name, due_ms, Fire::Missed, at);
             }
-            self.schedules.plan(&name, from_ms - 1);
+            self.schedules.plan(&name, from_ms - Millis(1));
         } else {
             if !has_run {
                 submitted.extend(self.fire(&name, due_ms, Trigger::Clock, at));
@@ -69,11 +68,11 @@ impl Jobs {
     }
 
     /// Returns whether a due time must be passed over, because it had its run before log time went back across it.
-    fn has_run_before_rewind(&self, name: &Name, due_ms: u64, now_ms: u64) -> bool {
+    fn has_run_before_rewind(&self, name: &Name, due_ms: LogTime, now: LogTime) -> bool {
         let Some(rewind) = self.rewinds.last_across(due_ms) else { return false };
         // After a large correction, the earlier run was far too early to count. But if log time is back where it was
         // before the step, the step was the error.
-        if rewind.by_ms >= SMALL_REWIND_MS && now_ms < rewind.left_at_ms() {
+        if rewind.by_ms >= SMALL_REWIND_MS && now < rewind.left_at_ms() {
             return false;
         }
         match self.schedules.fire_at(name, due_ms) {
@@ -83,7 +82,7 @@ impl Jobs {
     }
 
     /// Returns whether a time is older than a schedule's history, and that history is at a limit.
-    fn may_have_left_history(&self, name: &Name, time_ms: u64) -> bool {
+    fn may_have_left_history(&self, name: &Name, time_ms: LogTime) -> bool {
         let is_older = self.schedules.history_of(name).next().is_some_and(|(key, _)| time_ms < time_of(key));
         // A full history loses two entries at a time.
         is_older && self.exceeds_history_limit(name, 2)
@@ -120,7 +119,7 @@ impl Jobs {
     }
 
     /// Decides what a run should do. Returns `None` if there is no such schedule.
-    pub(crate) fn plan_run(&self, name: &Name, time_ms: u64, trigger: Trigger, at: At) -> Option<RunPlan> {
+    pub(crate) fn plan_run(&self, name: &Name, time_ms: LogTime, trigger: Trigger, at: At) -> Option<RunPlan> {
         let (schedule, state) = self.schedule(name)?;
         // A group with too many live jobs skips runs. With `LargeBacklog`, schedules whose own queue is short are
         // exempt, so that one queue's backlog does not stop them.
@@ -147,7 +146,7 @@ impl Jobs {
 
         // While we catch up, runs queue behind each other instead of counting as overlaps.
         if self.format.has(Feature::ScheduleTimes) && schedule.catch_up == CatchUp::All {
-            let is_late = time_ms + LATE_MS_MAX < at.now_ms || time_ms <= last.submitted_at_ms;
+            let is_late = time_ms + LATE_MS_MAX < at.now || time_ms <= last.submitted_at_ms;
             let last_was_late =
                 last.options.scheduled().is_some_and(|(_, at_ms)| at_ms + LATE_MS_MAX < last.submitted_at_ms);
             let last_was_queued = last.options.parents().next().is_some();
@@ -160,14 +159,14 @@ impl Jobs {
     }
 
     /// Runs a schedule for one of its times, and records the outcome in the history. Returns the new job, if any.
-    pub(crate) fn fire(&mut self, name: &Name, time_ms: u64, trigger: Trigger, at: At) -> Option<JobId> {
+    pub(crate) fn fire(&mut self, name: &Name, time_ms: LogTime, trigger: Trigger, at: At) -> Option<JobId> {
         let plan = self.plan_run(name, time_ms, trigger, at)?;
         let schedule = self.schedules.get(name)?;
         let mut options = schedule.extras.options.clone();
         let job = if trigger == Trigger::Manual {
-            NewJob { delay_ms: 0, ..schedule.job.clone() }
+            NewJob { delay_ms: Millis::ZERO, ..schedule.job.clone() }
         } else {
-            let run_at_ms = time_ms.saturating_add(run_jitter_ms(name, time_ms, schedule.jitter_ms));
+            let run_at_ms = time_ms + run_jitter_ms(name, time_ms, schedule.jitter_ms);
             NewJob { run_at_ms: Some(run_at_ms), ..schedule.job.clone() }
         };
         let owner = self.ledger.payer(ResourceKind::Schedules, name).cloned();
@@ -207,7 +206,7 @@ impl Jobs {
     fn submit_scheduled(
         &mut self,
         name: &Name,
-        time_ms: u64,
+        time_ms: LogTime,
         job: &NewJob,
         mut options: Vec<JobOption>,
         at: At,
@@ -229,7 +228,7 @@ impl Jobs {
     }
 
     /// Adds an entry to a schedule's history, and drops the oldest entries if the history exceeds a limit.
-    fn record_fire(&mut self, name: &Name, time_ms: u64, fire: Fire, at: At) {
+    fn record_fire(&mut self, name: &Name, time_ms: LogTime, fire: Fire, at: At) {
         let Schedules { states, fires, .. } = &mut self.schedules;
         let Some(state) = states.get_mut(name) else { return };
         let key = fire_key(name, time_ms);
@@ -244,7 +243,7 @@ impl Jobs {
         let payer = self.ledger.payer(ResourceKind::Schedules, name).cloned();
         self.ledger.charge(payer.as_ref(), ResourceKind::ScheduleHistories, name, data_bytes);
         // Entries that a large correction has left in the future go first, or they would push out every new entry.
-        let future_ms = at.now_ms.saturating_add(SMALL_REWIND_MS);
+        let future_ms = at.now + SMALL_REWIND_MS;
         let in_future = self.schedules.history_after(name, future_ms);
         let oldest = self.schedules.history_of(name).take_while(|(key, _)| time_of(key) <= future_ms);
         let dropped: Vec<Name> = in_future.chain(oldest).take(dropped as usize).map(|(key, _)| key.clone()).collect();
@@ -257,19 +256,19 @@ impl Jobs {
 impl Schedules {
     /// Returns the earliest scheduled time that the catch-up policy still allows to run. The caller skips the runs that
     /// were due before that time.
-    fn runs_from_ms(&self, name: &Name, due_ms: u64, now_ms: u64) -> u64 {
-        let on_time_ms = now_ms.saturating_sub(LATE_MS_MAX);
+    fn runs_from_ms(&self, name: &Name, due_ms: LogTime, now: LogTime) -> LogTime {
+        let on_time_ms = now - LATE_MS_MAX;
         let Some(schedule) = self.get(name) else { return due_ms };
         if due_ms >= on_time_ms {
             return due_ms;
         }
-        let not_before_ms = now_ms.saturating_sub(schedule.catch_up_ms).min(on_time_ms);
+        let not_before_ms = (now - schedule.catch_up_ms).min(on_time_ms);
         match schedule.catch_up {
             CatchUp::None => on_time_ms,
             CatchUp::All => not_before_ms,
             CatchUp::Last => {
                 let last_ms = self.last_before(name, due_ms, on_time_ms);
-                let is_newest = self.next_after(name, last_ms).is_none_or(|next_ms| next_ms > now_ms);
+                let is_newest = self.next_after(name, last_ms).is_none_or(|next_ms| next_ms > now);
                 if is_newest && last_ms >= not_before_ms { last_ms } else { on_time_ms }
             }
         }
@@ -277,21 +276,21 @@ impl Schedules {
 
     /// Returns a schedule's last time before `before_ms`. `first_ms` must be one of its times. There may be millions of
     /// times in between, so we use a binary search.
-    fn last_before(&self, name: &Name, first_ms: u64, before_ms: u64) -> u64 {
-        let mut last_s = first_ms / 1000;
-        let mut end_s = before_ms.div_ceil(1000);
+    fn last_before(&self, name: &Name, first_ms: LogTime, before_ms: LogTime) -> LogTime {
+        let mut last_s = first_ms.0 / 1000;
+        let mut end_s = before_ms.0.div_ceil(1000);
         while last_s + 1 < end_s {
             let middle_s = last_s.midpoint(end_s);
-            match self.next_after(name, middle_s * 1000 - 1).filter(|next_ms| *next_ms < end_s * 1000) {
-                Some(next_ms) => last_s = next_ms / 1000,
+            match self.next_after(name, LogTime(middle_s * 1000 - 1)).filter(|next_ms| next_ms.0 < end_s * 1000) {
+                Some(next_ms) => last_s = next_ms.0 / 1000,
                 None => end_s = middle_s,
             }
         }
-        last_s * 1000
+        LogTime(last_s * 1000)
     }
 }
 
 /// Returns the jitter for one run. It is a hash of the schedule's name and time, so every replica gets the same value.
-fn run_jitter_ms(name: &str, time_ms: u64, jitter_ms: u64) -> u64 {
-    xxh3_64(fire_key(name, time_ms).as_bytes()) % jitter_ms.saturating_add(1)
+fn run_jitter_ms(name: &str, time_ms: LogTime, jitter_ms: Millis) -> Millis {
+    Millis(xxh3_64(fire_key(name, time_ms).as_bytes()) % jitter_ms.0.saturating_add(1))
 }

@@ -8,7 +8,7 @@
 //! has a separate key space, and the keys count towards the user's share.
 
 use raftdeck_state_machine::footprint;
-use raftdeck_types::{JobId, JobState, Name};
+use raftdeck_types::{JobId, JobState, LogTime, Millis, Name, SteadyTime};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -22,7 +22,7 @@ use crate::limits::Bounds;
 /// submit.
 const MANY_KEYS: usize = 500;
 /// How long a tick waits after a key has expired. This lets one tick drop many keys.
-const DROP_DELAY_MS: u64 = 60_000;
+const DROP_DELAY_MS: Millis = Millis(60_000);
 
 /// The digest of the request that was submitted with a key, and its reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,7 +35,7 @@ pub struct IdempotencyEntry {
     /// The log index of the submit.
     pub index: u64,
     /// When the key was first used, in steady time.
-    pub at_ms: u64,
+    pub at_ms: SteadyTime,
 }
 
 /// Separates the user from the key. This is unambiguous, because keys in requests cannot contain control characters.
@@ -63,8 +63,8 @@ fn count(key: &str, change: i64, ledger: &mut Ledger) {
 }
 
 /// Returns when a key that was first used at `at_ms` expires.
-fn expires_at_ms(at_ms: u64, bounds: &Bounds) -> u64 {
-    at_ms.saturating_add(bounds.key_ttl_ms)
+fn expires_at_ms(at_ms: SteadyTime, bounds: &Bounds) -> SteadyTime {
+    at_ms + bounds.key_ttl_ms
 }
 
 #[derive(Clone, Debug, Default)]
@@ -75,9 +75,9 @@ pub(crate) struct IdempotencyKeys {
 footprint!(IdempotencyKeys { table });
 
 impl Jobs {
-    /// Returns a key's entry, unless it has expired by log time `now_ms`.
-    pub(crate) fn known_key(&self, key: &str, now_ms: u64) -> Option<IdempotencyEntry> {
-        self.keys.get(key, self.skipped.to_steady(now_ms), &self.bounds)
+    /// Returns a key's entry, unless it has expired by log time `now`.
+    pub(crate) fn known_key(&self, key: &str, now: LogTime) -> Option<IdempotencyEntry> {
+        self.keys.get(key, self.skipped.to_steady(now), &self.bounds)
     }
 }
 
@@ -87,9 +87,9 @@ impl IdempotencyKeys {
         self.table.keys_from("").for_each(|key| count(key, 1, ledger));
     }
 
-    /// Returns a key's entry, unless it has expired by steady time `now_ms`.
-    pub(crate) fn get(&self, key: &str, now_ms: u64, bounds: &Bounds) -> Option<IdempotencyEntry> {
-        self.table.get(key).filter(|entry| expires_at_ms(entry.at_ms, bounds) > now_ms)
+    /// Returns a key's entry, unless it has expired by steady time `now`.
+    pub(crate) fn get(&self, key: &str, now: SteadyTime, bounds: &Bounds) -> Option<IdempotencyEntry> {
+        self.table.get(key).filter(|entry| expires_at_ms(entry.at_ms, bounds) > now)
     }
 
     /// Adds a key, or replaces an expired one.
@@ -102,7 +102,7 @@ impl IdempotencyKeys {
 
     /// Returns when a tick should drop expired keys. Submits normally do that, but they are refused while the keys fill
     /// the memory or a share.
-    pub(crate) fn due_ms(&self, bounds: &Bounds, ledger: &Ledger) -> Option<u64> {
+    pub(crate) fn due_ms(&self, bounds: &Bounds, ledger: &Ledger) -> Option<SteadyTime> {
         let may_refuse = self.table.len() >= MANY_KEYS || !ledger.shares.is_empty();
         if !may_refuse {
             return None;
@@ -111,9 +111,9 @@ impl IdempotencyKeys {
     }
 
     /// Drops up to `maximum` expired keys, oldest first. We need a limit because millions may expire at once.
-    pub(crate) fn drop_expired(&mut self, now_ms: u64, maximum: u32, bounds: &Bounds, ledger: &mut Ledger) {
+    pub(crate) fn drop_expired(&mut self, now: SteadyTime, maximum: u32, bounds: &Bounds, ledger: &mut Ledger) {
         for _ in 0..maximum {
-            if self.table.oldest_ms().is_none_or(|at_ms| expires_at_ms(at_ms, bounds) > now_ms) {
+            if self.table.oldest_ms().is_none_or(|at_ms| expires_at_ms(at_ms, bounds) > now) {
                 return;
             }
             let oldest = Name::from(self.table.oldest_key().expect("the table is not empty"));

@@ -12,7 +12,7 @@ use raftdeck_state_machine::{
     DecodeError, Footprint, Key, KeyKind, Map, Persisted, Schema, Set, TableChanges, decode_record, digest,
     encode_record, footprint,
 };
-use raftdeck_types::{JobId, Name};
+use raftdeck_types::{JobId, Name, SteadyTime};
 
 use super::idempotency::IdempotencyEntry;
 
@@ -23,7 +23,7 @@ const RUN_ROWS_MAX: usize = 48;
 const HEADER_BYTES: usize = 3;
 
 /// Keys expire in the order of their first use, then of their job, and then of the key itself.
-type Age = (u64, JobId);
+type Age = (SteadyTime, JobId);
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct KeyTable {
@@ -148,7 +148,7 @@ impl KeyTable {
     }
 
     /// Returns when the oldest key was first used.
-    pub(crate) fn oldest_ms(&self) -> Option<u64> {
+    pub(crate) fn oldest_ms(&self) -> Option<SteadyTime> {
         self.by_age.first().map(|((at_ms, _), _)| *at_ms)
     }
 
@@ -278,7 +278,7 @@ mod tests {
             job: JobId(job),
             state: JobState::Available,
             index: job,
-            at_ms,
+            at_ms: SteadyTime(at_ms),
         }
     }
 

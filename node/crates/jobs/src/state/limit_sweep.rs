@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use raftdeck_state_machine::{Feature, Table};
-use raftdeck_types::{Name, scoped};
+use raftdeck_types::{ForwardTime, Name, scoped};
 
 use super::{
     Jobs,
@@ -41,34 +41,34 @@ impl Limited {
 
 impl Jobs {
     /// Starts a sweep and takes its first step, unless the new limits make no difference to any key.
-    pub(super) fn begin_sweep(&mut self, queue: &Name, before: QueueLimits, now_ms: u64) {
-        let now = self.queue_limits(queue);
-        let has_rate = before.rate_per_key.or(now.rate_per_key).is_some();
-        let affects_rate = has_rate && self.affects_rate(before.rate_per_key, now.rate_per_key);
-        if !affects_rate && before.running_per_key.unwrap_or(1) == now.running_per_key.unwrap_or(1) {
+    pub(super) fn begin_sweep(&mut self, queue: &Name, before: QueueLimits, now: ForwardTime) {
+        let after = self.queue_limits(queue);
+        let has_rate = before.rate_per_key.or(after.rate_per_key).is_some();
+        let affects_rate = has_rate && self.affects_rate(before.rate_per_key, after.rate_per_key);
+        if !affects_rate && before.running_per_key.unwrap_or(1) == after.running_per_key.unwrap_or(1) {
             return;
         }
         // Start from the first line. Lines that an earlier sweep has not reached keep their even older limits.
         let mut ranges = self.limited.sweeps.get(queue).cloned().unwrap_or_default();
         ranges.insert(0, (scoped(queue, ""), before));
         let maximum = if self.format.has(Feature::FairSteps) { self.moves_max() as usize } else { usize::MAX };
-        self.sweep(queue, ranges, maximum, now_ms);
+        self.sweep(queue, ranges, maximum, now);
     }
 
     /// Advances the ongoing sweeps, dividing one step's budget among them.
-    pub(crate) fn continue_limit_sweeps(&mut self, now_ms: u64) {
+    pub(crate) fn continue_limit_sweeps(&mut self, now: ForwardTime) {
         let maximum = self.moves_max() as usize;
         let sweeps = self.limited.sweeps.iter().take(maximum);
         let sweeps = Vec::from_iter(sweeps.map(|(queue, ranges)| (queue.clone(), ranges.clone())));
         let lines_per_sweep = maximum / sweeps.len().max(1);
         for (queue, ranges) in sweeps {
-            self.sweep(&queue, ranges, lines_per_sweep, now_ms);
+            self.sweep(&queue, ranges, lines_per_sweep, now);
             self.refresh_queue(&queue);
         }
     }
 
     /// Applies the queue's current limits to its next `maximum` lines.
-    fn sweep(&mut self, queue: &Name, mut ranges: Vec<(Name, QueueLimits)>, maximum: usize, now_ms: u64) {
+    fn sweep(&mut self, queue: &Name, mut ranges: Vec<(Name, QueueLimits)>, maximum: usize, now: ForwardTime) {
         let lines = self.lines_to_sweep(queue, &ranges[0].0, maximum);
         let rate = self.queue_limits(queue).rate_per_key;
         let earlier_rate = |line| earlier_limits(&ranges, line).and_then(|limits| limits.rate_per_key);
@@ -84,7 +84,7 @@ impl Jobs {
             Some(_) | None => drop(self.limited.sweeps.remove(queue)),
         }
         for (line, earlier_rate) in lines.into_iter().zip(earlier_rates) {
-            self.change_rate(&line, earlier_rate, rate, now_ms);
+            self.change_rate(&line, earlier_rate, rate, now);
             self.refresh_line(queue, &line);
         }
     }

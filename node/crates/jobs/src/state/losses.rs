@@ -2,7 +2,7 @@
 //! each *flow*, i.e. each pair of a queue and a handler. A queue's *tolerance* is the fraction of its jobs that may be
 //! discarded without a problem being reported. None of this is part of the replicated state.
 
-use raftdeck_types::{JobId, Name};
+use raftdeck_types::{JobId, LogTime, Millis, Name};
 
 use crate::{
     job::{DiscardReason, Job},
@@ -20,15 +20,15 @@ const LOG_ODDS_MAX: f64 = 11.5;
 const EXCESS_MAX: f64 = 20.0;
 
 /// Workers that are lost further apart than this are considered unrelated.
-const LOST_WORKER_GAP_MS: u64 = 300_000;
+const LOST_WORKER_GAP_MS: Millis = Millis(300_000);
 
 /// The number of events from which we trust a series' mean interval.
 const RELIABLE_COUNT: u64 = 5;
 
 /// A series ends after a pause of this many mean intervals, clamped to the bounds below.
 const PAUSE_INTERVALS: u64 = 10;
-const PAUSE_MS_MIN: u64 = 20_000;
-const PAUSE_MS_MAX: u64 = 900_000;
+const PAUSE_MS_MIN: Millis = Millis(20_000);
+const PAUSE_MS_MAX: Millis = Millis(900_000);
 
 /// Maximum number of failing workers to track for each flow.
 const SUSPECTS_MAX: usize = 6;
@@ -36,8 +36,8 @@ const SUSPECTS_MAX: usize = 6;
 /// A series of related events, such as failures or discards, in one flow.
 #[derive(Clone, Debug)]
 pub struct Series {
-    pub first_ms: u64,
-    pub last_ms: u64,
+    pub first_ms: LogTime,
+    pub last_ms: LogTime,
     pub count: u64,
     pub last_job: JobId,
     /// The worker of the last event.
@@ -47,8 +47,8 @@ pub struct Series {
 }
 
 impl Series {
-    pub(super) fn of(job: JobId, worker: Option<Name>, completed: u64, now_ms: u64) -> Series {
-        Series { first_ms: now_ms, last_ms: now_ms, count: 1, last_job: job, worker, completed: [completed; 2] }
+    pub(super) fn of(job: JobId, worker: Option<Name>, completed: u64, now: LogTime) -> Series {
+        Series { first_ms: now, last_ms: now, count: 1, last_job: job, worker, completed: [completed; 2] }
     }
 
     pub fn completed_before(&self) -> u64 {
@@ -59,27 +59,27 @@ impl Series {
         self.completed[1] - self.completed[0]
     }
 
-    pub fn mean_interval_ms(&self) -> u64 {
-        self.last_ms.saturating_sub(self.first_ms) / (self.count - 1).max(1)
+    pub fn mean_interval_ms(&self) -> Millis {
+        (self.last_ms - self.first_ms) / (self.count - 1).max(1)
     }
 
     /// Returns whether the series has been quiet for long enough. Without a reliable pace, we wait the maximum.
-    pub fn has_ended(&self, now_ms: u64) -> bool {
+    pub fn has_ended(&self, now: LogTime) -> bool {
         let pause_ms = if self.count < RELIABLE_COUNT {
             PAUSE_MS_MAX
         } else {
-            self.mean_interval_ms().saturating_mul(PAUSE_INTERVALS).clamp(PAUSE_MS_MIN, PAUSE_MS_MAX)
+            self.mean_interval_ms().times(PAUSE_INTERVALS).clamp(PAUSE_MS_MIN, PAUSE_MS_MAX)
         };
-        now_ms.saturating_sub(self.last_ms) >= pause_ms
+        now - self.last_ms >= pause_ms
     }
 
     /// Returns whether the series has ended and jobs are completing again. After a total outage, a few completions are
     /// enough to show that. `completed` is the flow's current count of completed jobs.
-    pub fn is_over(&self, completed: u64, now_ms: u64) -> bool {
+    pub fn is_over(&self, completed: u64, now: LogTime) -> bool {
         let completed_since = completed - self.completed[1];
         let was_outage = self.count >= RELIABLE_COUNT && self.completed_meanwhile() == 0;
-        let is_fixed = was_outage && completed_since >= RELIABLE_COUNT && now_ms >= self.last_ms + PAUSE_MS_MIN;
-        is_fixed || (completed_since > 0 && self.has_ended(now_ms))
+        let is_fixed = was_outage && completed_since >= RELIABLE_COUNT && now >= self.last_ms + PAUSE_MS_MIN;
+        is_fixed || (completed_since > 0 && self.has_ended(now))
     }
 
     fn add(&mut self, next: Series) {
@@ -213,7 +213,7 @@ impl Losses {
 
     pub(super) fn lost_worker(&mut self, event: Series) {
         match &mut self.workers {
-            Some(series) if event.last_ms.saturating_sub(series.last_ms) < LOST_WORKER_GAP_MS => series.add(event),
+            Some(series) if event.last_ms - series.last_ms < LOST_WORKER_GAP_MS => series.add(event),
             _ => self.workers = Some(event),
         }
     }

@@ -38,7 +38,7 @@ pub(crate) mod workers;
 use std::{collections::BTreeSet, sync::Arc};
 
 use raftdeck_state_machine::{At, Feature, LogFormat, Map, Skipped, Tracked};
-use raftdeck_types::{JobId, JobState, LeaseToken, Name};
+use raftdeck_types::{JobId, JobState, LeaseToken, LogTime, Name};
 
 use self::{
     backpressure::Backpressure,
@@ -190,7 +190,7 @@ impl Jobs {
         self.unindex_dependencies(&job, affected);
         // `setbacks` tracks since when a job has been failing or snoozing. That time only changes once an attempt ends.
         let while_running_ms = self.setbacks.find(id);
-        let due_since_ms = self.setbacks.due_since_ms(&job, &self.limited, at.now_ms);
+        let due_since_ms = self.setbacks.due_since_ms(&job, &self.limited, at.now);
         self.setbacks.remove(&job);
         let attempt = job
             .lease
@@ -216,7 +216,7 @@ impl Jobs {
     pub(crate) fn link_retry(&mut self, job: &Job, at: At) {
         let Some(id) = job.options.retry_of() else { return };
         let earlier = self.running(id).filter(|earlier| earlier.flow() == job.flow());
-        let due_since_ms = earlier.map(|earlier| self.setbacks.due_since_ms(earlier, &self.limited, at.now_ms));
+        let due_since_ms = earlier.map(|earlier| self.setbacks.due_since_ms(earlier, &self.limited, at.now));
         if due_since_ms.is_some() {
             self.statistics.overall.continued.insert(id);
         }
@@ -260,7 +260,7 @@ impl Jobs {
             self.finish_seq += 1;
             let record = Arc::make_mut(&mut job);
             record.end.finish_seq = Some(self.finish_seq);
-            record.end.finished_at_ms = Some(at.now_ms);
+            record.end.finished_at_ms = Some(at.now);
             if let Some(recent) = Recent::of(&job) {
                 self.recents.push(recent, self.bounds.recent_max);
             }
@@ -275,7 +275,7 @@ impl Jobs {
                 self.keep_result(job.id, result);
             }
             self.leave_batch(&job);
-            self.counts.job_finished(&job.queue, at.now_ms, &self.bounds);
+            self.counts.job_finished(&job.queue, at.now, &self.bounds);
         } else {
             self.index(&job, affected);
             self.live.insert(job.clone(), 0);
@@ -350,16 +350,6 @@ impl Jobs {
         self.live.get(&id).or_else(|| self.finished.get(&id).cloned())
     }
 
-    /// Returns a copy of a job for a client, with the lease times converted from steady time to log time.
-    pub fn with_log_times(&self, job: &Job) -> Job {
-        let mut job = job.clone();
-        if let Some(lease) = &mut job.lease {
-            lease.deadline_ms = self.skipped.to_log(lease.deadline_ms);
-            lease.timeout_at_ms = lease.timeout_at_ms.map(|at_ms| self.skipped.to_log(at_ms));
-        }
-        job
-    }
-
     /// Returns all live jobs in id order. Only meant for tests, since there may be millions.
     pub fn live(&self) -> impl Iterator<Item = Arc<Job>> + use<> {
         Vec::from_iter(self.live.before(JobId(u64::MAX))).into_iter().rev()
@@ -430,13 +420,13 @@ impl Jobs {
     }
 
     /// Returns a schedule's upcoming times, or nothing while it is paused.
-    pub fn upcoming_ms<'a>(&'a self, name: &'a Name) -> impl Iterator<Item = u64> {
+    pub fn upcoming_ms<'a>(&'a self, name: &'a Name) -> impl Iterator<Item = LogTime> {
         let next_ms = self.schedules.states.get(name).and_then(|state| state.next_ms);
         std::iter::successors(next_ms, |time_ms| self.schedules.next_after(name, *time_ms))
     }
 
     /// Returns a schedule's history, oldest first.
-    pub fn schedule_history(&self, name: &str) -> impl Iterator<Item = (u64, Fire)> {
+    pub fn schedule_history(&self, name: &str) -> impl Iterator<Item = (LogTime, Fire)> {
         self.schedules.history_of(name).map(|(key, fire)| (schedule::time_of(key), *fire))
     }
 

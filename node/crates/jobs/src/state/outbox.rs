@@ -12,7 +12,7 @@
 //! it that have not been confirmed yet.
 
 use raftdeck_state_machine::{Table, Tracked, footprint};
-use raftdeck_types::{JobId, JobState, Name};
+use raftdeck_types::{JobId, JobState, LogTime, Name};
 use serde::{Deserialize, Serialize};
 
 use super::Jobs;
@@ -232,7 +232,7 @@ pub struct LateEvent {
     pub to: u64,
     pub event: Name,
     /// When the event was last sent.
-    pub at_ms: u64,
+    pub at_ms: LogTime,
 }
 
 impl LateEvent {

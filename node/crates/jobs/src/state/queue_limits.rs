@@ -9,7 +9,7 @@
 
 use raftdeck_state_machine::{Feature, Map, Set, Table, Tracked, digest, footprint};
 use raftdeck_types::{
-    JobId, JobState, Name, Subject, scoped,
+    ForwardTime, JobId, JobState, Millis, Name, Subject, scoped,
     validation::{Invalid, between},
 };
 use serde::{Deserialize, Serialize};
@@ -37,7 +37,7 @@ pub struct QueueLimits {
     /// How long a due job may stay unfinished before the diagnosis reports a problem. 0 means unlimited, and `None`
     /// uses the default. This does not affect the jobs.
     #[serde(skip)]
-    pub max_wait_ms: Option<u64>,
+    pub max_wait_ms: Option<Millis>,
     /// How many jobs per million may be discarded before the diagnosis reports a problem. `None` uses the default. This
     /// does not affect the jobs.
     #[serde(skip)]
@@ -48,14 +48,14 @@ pub struct QueueLimits {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rate {
     pub jobs: u32,
-    pub period_ms: u64,
+    pub period_ms: Millis,
 }
 
 /// The starts in the last period, for a queue or a key.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Starts {
     /// For each bucket, when it expires and its number of starts. Rates use forward time (see `time_rewinds.rs`).
-    parts: Vec<(u64, u32)>,
+    parts: Vec<(ForwardTime, u32)>,
 }
 
 /// A queue's limits as they are stored. Trailing unset fields are omitted, so a row without the newer settings is
@@ -64,7 +64,7 @@ pub(crate) struct Starts {
 pub(crate) struct StoredLimits {
     limits: QueueLimits,
     #[serde(deserialize_with = "raftdeck_state_machine::default_if_absent")]
-    max_wait_ms: Option<u64>,
+    max_wait_ms: Option<Millis>,
     #[serde(deserialize_with = "raftdeck_state_machine::default_if_absent")]
     max_discarded_ppm: Option<u32>,
 }
@@ -118,7 +118,7 @@ impl Table for StartTable {
     type Value = Starts;
 
     fn heap_bytes(starts: &Starts) -> u64 {
-        (starts.parts.len().max(4) * size_of::<(u64, u32)>()) as u64
+        (starts.parts.len().max(4) * size_of::<(ForwardTime, u32)>()) as u64
     }
 
     fn digest(scope: &Name, starts: &Starts) -> u64 {
@@ -133,7 +133,7 @@ pub(crate) struct Limited {
     pub(crate) starts: Tracked<StartTable>,
     pub(crate) sweeps: Tracked<SweepTable>,
     /// When the oldest bucket of each scope expires.
-    due: Set<(u64, Name)>,
+    due: Set<(ForwardTime, Name)>,
     /// How many more jobs each limited queue may start now.
     capacities: Map<Name, u64>,
     /// The number of available jobs that each queue's limits hold back.
@@ -169,12 +169,12 @@ impl Starts {
         self.parts.iter().map(|(_, count)| count).sum()
     }
 
-    fn due_ms(&self) -> Option<u64> {
+    fn due_ms(&self) -> Option<ForwardTime> {
         self.parts.first().map(|(until_ms, _)| *until_ms)
     }
 
-    fn add(&mut self, rate: Rate, now_ms: u64) {
-        let until_ms = rate.counts_until_ms(now_ms);
+    fn add(&mut self, rate: Rate, now: ForwardTime) {
+        let until_ms = rate.counts_until_ms(now);
         match self.parts.last_mut() {
             Some((last_ms, count)) if *last_ms == until_ms => *count += 1,
             Some(_) | None => self.parts.push((until_ms, 1)),
@@ -182,10 +182,10 @@ impl Starts {
     }
 
     /// Lets each start count for the period of a new rate instead of the old one.
-    fn change_period(&mut self, old: Rate, new: Rate, now_ms: u64) {
+    fn change_period(&mut self, old: Rate, new: Rate, now: ForwardTime) {
         for (until_ms, _) in &mut self.parts {
             // The old rate has rounded the time of the start up, but no start lies in the future.
-            let started_ms = until_ms.saturating_sub(old.period_ms).min(now_ms);
+            let started_ms = (*until_ms - old.period_ms).min(now);
             *until_ms = new.counts_until_ms(started_ms);
         }
     }
@@ -193,9 +193,9 @@ impl Starts {
 
 impl Rate {
     /// Returns when a start stops counting. We round up to the end of a bucket, so that nearby starts share an entry.
-    fn counts_until_ms(self, started_ms: u64) -> u64 {
-        let bucket_ms = self.period_ms.div_ceil(BUCKETS);
-        started_ms.saturating_add(self.period_ms).div_ceil(bucket_ms).saturating_mul(bucket_ms)
+    fn counts_until_ms(self, started_ms: ForwardTime) -> ForwardTime {
+        let bucket_ms = self.period_ms.0.div_ceil(BUCKETS);
+        ForwardTime((started_ms + self.period_ms).0.div_ceil(bucket_ms).saturating_mul(bucket_ms))
     }
 }
 
@@ -226,9 +226,9 @@ impl Limited {
     }
 
     /// Counts a start against the rate of a queue or key.
-    fn started(&mut self, scope: Name, rate: Rate, now_ms: u64) {
+    fn started(&mut self, scope: Name, rate: Rate, now: ForwardTime) {
         let mut starts = self.starts.get(&scope).cloned().unwrap_or_default();
-        starts.add(rate, now_ms);
+        starts.add(rate, now);
         self.set_starts(scope, starts);
     }
 
@@ -245,15 +245,15 @@ impl Limited {
         }
     }
 
-    pub(crate) fn due_ms(&self) -> Option<u64> {
+    pub(crate) fn due_ms(&self) -> Option<ForwardTime> {
         self.due.first().map(|(due_ms, _)| *due_ms)
     }
 
     /// Removes the expired starts of the next scope that is due, and returns that scope.
-    fn expire_starts(&mut self, now_ms: u64) -> Option<Name> {
-        let (_, scope) = self.due.first().filter(|(due_ms, _)| *due_ms <= now_ms)?.clone();
+    fn expire_starts(&mut self, now: ForwardTime) -> Option<Name> {
+        let (_, scope) = self.due.first().filter(|(due_ms, _)| *due_ms <= now)?.clone();
         let mut starts = self.starts.get(&scope).cloned().unwrap_or_default();
-        starts.parts.retain(|(until_ms, _)| *until_ms > now_ms);
+        starts.parts.retain(|(until_ms, _)| *until_ms > now);
         self.set_starts(scope.clone(), starts);
         Some(scope)
     }
@@ -294,29 +294,29 @@ impl Jobs {
     }
 
     /// Counts the start of a job against the rates of its queue and its key.
-    pub(crate) fn count_start(&mut self, job: JobId, now_ms: u64) {
+    pub(crate) fn count_start(&mut self, job: JobId, now: ForwardTime) {
         if self.limited.table.is_empty() {
             return;
         }
         let record = self.live.expect(job);
         let Some(limits) = self.limited.get(&record.queue) else { return };
         if let Some(rate) = limits.rate {
-            self.limited.started(record.queue.clone(), rate, now_ms);
+            self.limited.started(record.queue.clone(), rate, now);
         }
         if let Some(line) = record.line()
             && let Some(rate) = self.limited.line_limits(&record.queue, &line).rate_per_key
         {
             self.ledger.charge(record.options.owner(), ResourceKind::Rates, &line, line.len());
-            self.limited.started(line, rate, now_ms);
+            self.limited.started(line, rate, now);
         }
     }
 
     /// Expires old starts, so that rate-limited queues and keys can start more jobs. Handles at most `maximum` scopes,
     /// and returns how many it handled.
-    pub(crate) fn expire_rate_windows(&mut self, maximum: u32, now_ms: u64) -> u32 {
+    pub(crate) fn expire_rate_windows(&mut self, maximum: u32, now: ForwardTime) -> u32 {
         let mut moved = 0;
         while moved < maximum
-            && let Some(scope) = self.limited.expire_starts(now_ms)
+            && let Some(scope) = self.limited.expire_starts(now)
         {
             // A scope is a queue's name, followed by a space and a key if the limit is per key.
             let queue = scope.split(' ').next().unwrap_or_default().into();
@@ -342,35 +342,35 @@ impl Jobs {
         limited.iter().for_each(|queue| self.refresh_queue(queue));
     }
 
-    /// Sets a queue's limits. The default value removes them. `now_ms` is in forward time.
-    pub(crate) fn set_limits(&mut self, queue: &Name, limits: QueueLimits, now_ms: u64) {
+    /// Sets a queue's limits. The default value removes them. `now` is in forward time.
+    pub(crate) fn set_limits(&mut self, queue: &Name, limits: QueueLimits, now: ForwardTime) {
         let before = self.queue_limits(queue);
         self.limited.set(queue, limits);
-        self.change_rate(queue, before.rate, limits.rate, now_ms);
+        self.change_rate(queue, before.rate, limits.rate, now);
         if limits.max_discarded_ppm != before.max_discarded_ppm {
             self.statistics.dismiss_queue(queue);
         }
-        self.begin_sweep(queue, before, now_ms);
+        self.begin_sweep(queue, before, now);
         self.refresh_queue(queue);
     }
 
     /// Returns whether a change of limits affects the starts counted against a rate. In older log formats it always
     /// does.
-    pub(super) fn affects_rate(&self, before: Option<Rate>, now: Option<Rate>) -> bool {
-        before != now || !self.format.has(Feature::NarrowChanges)
+    pub(super) fn affects_rate(&self, before: Option<Rate>, after: Option<Rate>) -> bool {
+        before != after || !self.format.has(Feature::NarrowChanges)
     }
 
     /// Carries the starts of a queue or key over to its new rate. Drops them if it has none, or in older log formats.
-    pub(super) fn change_rate(&mut self, scope: &Name, before: Option<Rate>, now: Option<Rate>, now_ms: u64) {
-        if !self.affects_rate(before, now) {
+    pub(super) fn change_rate(&mut self, scope: &Name, before: Option<Rate>, after: Option<Rate>, now: ForwardTime) {
+        if !self.affects_rate(before, after) {
             return;
         }
         let mut starts = self.limited.starts.get(scope).cloned().unwrap_or_default();
-        if let (Some(old), Some(new)) = (before, now)
+        if let (Some(old), Some(new)) = (before, after)
             && self.format.has(Feature::RatesKeepStarts)
         {
             if old.period_ms != new.period_ms {
-                starts.change_period(old, new, now_ms);
+                starts.change_period(old, new, now);
             }
         } else {
             starts = Starts::default();

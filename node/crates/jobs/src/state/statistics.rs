@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use raftdeck_state_machine::{At, Footprint, tree_bytes};
-use raftdeck_types::{JobId, JobState, Name, histogram::Histogram};
+use raftdeck_types::{JobId, JobState, LogTime, Millis, Name, histogram::Histogram};
 
 use super::{
     Jobs,
@@ -20,10 +20,13 @@ use crate::{
 };
 
 /// The statistics cover the current and the previous minute.
-const MINUTE_MS: u64 = 60_000;
 
 /// The minimum time span that the statistics cover, so that the first job does not produce a huge rate.
-const SPAN_MIN_MS: u64 = 1_000;
+const SPAN_MIN_MS: Millis = Millis(1_000);
+
+fn minute_of(time_ms: LogTime) -> u64 {
+    time_ms.0 / Millis::MINUTE.0
+}
 
 /// Maximum number of flows (pairs of a queue and a handler) to measure at a time.
 const FLOWS_MAX: usize = 1_000;
@@ -37,18 +40,18 @@ pub struct HandlerStatistics {
     pub handler: Name,
     /// The start of the measured period, in log time: the start of the previous minute, or when this replica began
     /// measuring if that is later.
-    pub since_ms: u64,
+    pub since_ms: LogTime,
     pub completed: u64,
     /// Attempts that failed, timed out or lost their lease.
     pub failed: u64,
     /// The totals of `completed` and `failed` since the process started, or since the flow was last evicted.
     pub ever: [u64; 2],
     /// How long jobs were available before a worker claimed them, as the median and the 99th percentile.
-    pub wait_ms: [u64; 2],
+    pub wait_ms: [Millis; 2],
     /// How long attempts ran, as the median and the 99th percentile.
-    pub run_ms: [u64; 2],
+    pub run_ms: [Millis; 2],
     /// The time since which the oldest available job has waited.
-    pub waiting_since_ms: Option<u64>,
+    pub waiting_since_ms: Option<LogTime>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -59,7 +62,7 @@ pub(crate) struct Statistics {
     /// The minute in which we last evicted inactive flows.
     last_eviction_minute: u64,
     /// When the first job was measured.
-    begun_ms: Option<u64>,
+    begun_ms: Option<LogTime>,
     /// Excluded from the memory footprint, because it has a small fixed bound.
     dismissals: Dismissals,
     pub(super) overall: Overall,
@@ -86,15 +89,17 @@ struct Minute {
 }
 
 /// Returns the median and the 99th percentile of two histograms combined, using the midpoints of their buckets.
-fn percentiles([one, other]: [&Durations; 2]) -> [u64; 2] {
+fn percentiles([one, other]: [&Durations; 2]) -> [Millis; 2] {
     let both = one.with(other);
-    [50, 99].map(|percent| both.percentile(percent).map_or(0, |bucket| bucket.start.midpoint(bucket.end - 1)))
+    [50, 99]
+        .map(|percent| both.percentile(percent).map_or(0, |bucket| bucket.start.midpoint(bucket.end - 1)))
+        .map(Millis)
 }
 
 impl Flow {
     /// Returns the counters of the current minute, after rolling over if a new minute has begun.
-    fn current_minute(&mut self, now_ms: u64) -> &mut Minute {
-        let minute = now_ms / MINUTE_MS;
+    fn current_minute(&mut self, now: LogTime) -> &mut Minute {
+        let minute = minute_of(now);
         if minute > self.minute {
             self.earlier = self.ever();
             let last = std::mem::take(&mut self.current);
@@ -109,8 +114,8 @@ impl Flow {
     }
 
     /// Returns whether the flow has had no activity in the current or the previous minute.
-    fn has_ended(&self, now_ms: u64) -> bool {
-        self.minute + 1 < now_ms / MINUTE_MS
+    fn has_ended(&self, now: LogTime) -> bool {
+        self.minute + 1 < minute_of(now)
     }
 }
 
@@ -144,21 +149,21 @@ impl Statistics {
             && let Some(flow) = self.flow(job, at)
         {
             let tolerated_ppm = limits.get(&job.queue).and_then(|limits| limits.max_discarded_ppm);
-            flow.current_minute(at.now_ms);
-            flow.activity.discarded(job, tolerated_ppm, at.now_ms);
+            flow.current_minute(at.now);
+            flow.activity.discarded(job, tolerated_ppm, at.now);
         }
     }
 
     fn started(&mut self, job: &Job, worker: &Name, at: At) {
-        self.overall.started(worker, job, at.now_ms);
+        self.overall.started(worker, job, at.now);
         let Some(flow) = self.flow(job, at) else { return };
-        flow.current_minute(at.now_ms).wait.add(at.now_ms.saturating_sub(job.available_since_ms()));
-        flow.activity.started(job, worker, at.now_ms);
+        flow.current_minute(at.now).wait.add((at.now - job.available_since_ms()).0);
+        flow.activity.started(job, worker, at.now);
     }
 
     /// If a schedule's job has completed after earlier runs were discarded, forgets those discards.
     fn finished(&mut self, job: &Job, at: At) {
-        let Some(lost) = self.overall.finished(job, at.now_ms) else { return };
+        let Some(lost) = self.overall.finished(job, at.now) else { return };
         for flow in self.flows.values_mut().flat_map(BTreeMap::values_mut) {
             flow.activity.losses.schedule_recovered(lost.last_job);
         }
@@ -180,12 +185,12 @@ impl Statistics {
                 return;
             }
             JobState::Cancelled => {}
-            _ if is_done => activity.completed(job, attempt, at.now_ms),
-            _ => activity.failed(job, attempt, at.now_ms),
+            _ if is_done => activity.completed(job, attempt, at.now),
+            _ => activity.failed(job, attempt, at.now),
         }
-        let run_ms = at.now_ms.saturating_sub(attempt.at_ms);
-        let minute = flow.current_minute(at.now_ms);
-        minute.run.add(run_ms);
+        let run_ms = at.now - attempt.at_ms;
+        let minute = flow.current_minute(at.now);
+        minute.run.add(run_ms.0);
         if is_done { minute.completed += 1 } else { minute.failed += 1 }
     }
 
@@ -217,15 +222,15 @@ impl Statistics {
 
     /// Dismisses all of a queue's losses, because its tolerance for discards has changed.
     pub(crate) fn dismiss_queue(&mut self, queue: &Name) {
-        self.dismiss_all(&FinishedJobs { queue: Some(queue.clone()), ..FinishedJobs::before(u64::MAX) });
+        self.dismiss_all(&FinishedJobs { queue: Some(queue.clone()), ..FinishedJobs::before(LogTime::MAX) });
     }
 
     /// Returns a job's flow, creating it if necessary. Returns `None` if we already measure too many flows.
     fn flow(&mut self, job: &Job, at: At) -> Option<&mut Flow> {
         let is_known = self.flows.get(&job.queue).is_some_and(|handlers| handlers.contains_key(&job.handler));
         if !is_known {
-            self.begun_ms.get_or_insert(at.now_ms);
-            self.evict_inactive(at.now_ms);
+            self.begun_ms.get_or_insert(at.now);
+            self.evict_inactive(at.now);
             if self.count >= FLOWS_MAX {
                 return None;
             }
@@ -236,14 +241,14 @@ impl Statistics {
     }
 
     /// Evicts inactive flows if the table is full. Runs at most once a minute.
-    fn evict_inactive(&mut self, now_ms: u64) {
-        let minute = now_ms / MINUTE_MS;
+    fn evict_inactive(&mut self, now: LogTime) {
+        let minute = minute_of(now);
         if self.count < FLOWS_MAX || self.last_eviction_minute == minute {
             return;
         }
         self.last_eviction_minute = minute;
         self.flows.retain(|_, handlers| {
-            handlers.retain(|_, flow| !flow.has_ended(now_ms));
+            handlers.retain(|_, flow| !flow.has_ended(now));
             !handlers.is_empty()
         });
         self.count = self.flows.values().map(BTreeMap::len).sum();
@@ -262,7 +267,7 @@ impl Jobs {
     }
 
     /// Returns whether a job lost at `lost_ms` was recently deleted, or its queue's tolerance has changed.
-    pub fn is_dismissed(&self, queue: &str, job: JobId, lost_ms: u64) -> bool {
+    pub fn is_dismissed(&self, queue: &str, job: JobId, lost_ms: LogTime) -> bool {
         self.statistics.dismissals.cover(queue, job, lost_ms)
     }
 
@@ -285,19 +290,19 @@ impl Jobs {
     }
 
     /// Returns a queue's statistics for the current and the previous minute, for at most `limit` handlers.
-    pub fn statistics(&self, queue: &str, now_ms: u64, limit: usize) -> Vec<HandlerStatistics> {
+    pub fn statistics(&self, queue: &str, now: LogTime, limit: usize) -> Vec<HandlerStatistics> {
         let mut found: BTreeMap<&str, HandlerStatistics> = BTreeMap::new();
-        let now_minute = now_ms / MINUTE_MS;
-        let begun_ms = self.statistics.begun_ms.unwrap_or(0).min(now_ms.saturating_sub(SPAN_MIN_MS));
+        let now_minute = minute_of(now);
+        let begun_ms = self.statistics.begun_ms.unwrap_or(LogTime::ZERO).min(now - SPAN_MIN_MS);
         let flows = self.statistics.flows.get(queue).into_iter().flatten();
-        for (handler, flow) in flows.filter(|(_, flow)| !flow.has_ended(now_ms)).take(limit) {
+        for (handler, flow) in flows.filter(|(_, flow)| !flow.has_ended(now)).take(limit) {
             let empty = Minute::default();
             // If the flow has not rolled over yet, its `current` is really the previous minute.
             let minutes =
                 if flow.minute >= now_minute { [&flow.previous, &flow.current] } else { [&flow.current, &empty] };
             let statistics = HandlerStatistics {
                 handler: handler.clone(),
-                since_ms: begun_ms.max(now_minute.saturating_sub(1) * MINUTE_MS),
+                since_ms: begun_ms.max(LogTime::ZERO + now_minute.saturating_sub(1) * Millis::MINUTE),
                 completed: minutes.iter().map(|minute| minute.completed).sum(),
                 failed: minutes.iter().map(|minute| minute.failed).sum(),
                 ever: flow.ever(),
@@ -315,7 +320,7 @@ impl Jobs {
                 let ever = ended.map(|flow| flow.ever()).unwrap_or_default();
                 HandlerStatistics { handler: handler.into(), ever, ..Default::default() }
             });
-            statistics.waiting_since_ms = Some(since_ms.min(statistics.waiting_since_ms.unwrap_or(u64::MAX)));
+            statistics.waiting_since_ms = Some(since_ms.min(statistics.waiting_since_ms.unwrap_or(LogTime::MAX)));
         }
         found.into_values().take(limit).collect()
     }
@@ -325,6 +330,8 @@ impl Jobs {
 mod tests {
     use super::*;
     use crate::tests::*;
+
+    const MINUTE_MS: u64 = 60_000;
 
     #[test]
     fn waits_runs_and_failures_are_measured_by_queue_and_handler() {
@@ -338,22 +345,22 @@ mod tests {
         let lease = log.running(job());
         log.wait(7).fail(lease).unwrap();
         log.submit(job());
-        let waiting_since_ms = Some(log.machine.now_ms());
+        let waiting_since_ms = Some(log.machine.now());
         let released = log.running(job());
-        log.apply(Op::Release(Release { leases: vec![released], delay_ms: 0 }));
+        log.apply(Op::Release(Release { leases: vec![released], delay_ms: Millis::ZERO }));
         let expected = HandlerStatistics {
             handler: "h".into(),
-            since_ms: log.machine.now_ms() - SPAN_MIN_MS,
+            since_ms: log.machine.now() - SPAN_MIN_MS,
             completed: 3,
             failed: 1,
             ever: [3, 1],
-            wait_ms: [3, 3],
-            run_ms: [10, 103],
+            wait_ms: [Millis(3), Millis(3)],
+            run_ms: [Millis(10), Millis(103)],
             waiting_since_ms,
         };
-        assert_eq!(log.jobs().statistics("default", log.machine.now_ms(), 9), std::slice::from_ref(&expected));
-        assert_eq!(log.jobs().statistics("other", log.machine.now_ms(), 9), []);
-        let later = |minutes: u64| log.jobs().statistics("default", (10 + minutes) * MINUTE_MS, 9).remove(0);
+        assert_eq!(log.jobs().statistics("default", log.machine.now(), 9), std::slice::from_ref(&expected));
+        assert_eq!(log.jobs().statistics("other", log.machine.now(), 9), []);
+        let later = |minutes: u64| log.jobs().statistics("default", LogTime((10 + minutes) * MINUTE_MS), 9).remove(0);
         assert_eq!((later(1).completed, later(2).completed), (3, 0));
         assert_eq!(later(2).ever, expected.ever);
     }
@@ -363,9 +370,9 @@ mod tests {
         let mut log = TestLog::new();
         log.stamp_ms = 10 * MINUTE_MS + 30_000;
         log.running(job());
-        let begun_ms = log.machine.now_ms();
-        assert_eq!(log.jobs().statistics("default", begun_ms + 10_000, 9)[0].since_ms, begun_ms);
+        let begun_ms = log.machine.now();
+        assert_eq!(log.jobs().statistics("default", begun_ms + Millis(10_000), 9)[0].since_ms, begun_ms);
         log.wait(2 * MINUTE_MS).running(job());
-        assert_eq!(log.jobs().statistics("default", log.machine.now_ms(), 9)[0].since_ms, 11 * MINUTE_MS);
+        assert_eq!(log.jobs().statistics("default", log.machine.now(), 9)[0].since_ms, LogTime(11 * MINUTE_MS));
     }
 }

@@ -4,7 +4,7 @@
 //! | -- | -- |
 //! | schedules | are planned again from the corrected time. `firing.rs` decides whether a time may run twice |
 //! | delays, backoffs, expiries | are moved if they began later than the corrected time (`job/time_rewind.rs`) |
-//! | rate windows, unique periods | keep their length, because they use [`Rewinds::forward_ms`] |
+//! | rate windows, unique periods | keep their length, because they use [`Rewinds::to_forward`] |
 //! | leases, timeouts, registrations, idempotency keys | keep their length, because they use steady time |
 //!
 //! A later jump forwards of about the same length *reverses* a step back. It does not count as time that has passed.
@@ -12,7 +12,7 @@
 //! There may be millions of jobs, so each tick *sweeps* over a bounded number of schedules and jobs.
 
 use raftdeck_state_machine::{At, Rewind, Table, Tracked, footprint};
-use raftdeck_types::{JobId, Name};
+use raftdeck_types::{ForwardTime, JobId, LogTime, Millis, Name};
 use serde::{Deserialize, Serialize};
 
 use super::{Jobs, dependencies::Affected};
@@ -22,14 +22,14 @@ use crate::{
 };
 
 /// A longer step discards the statistics, like a restart. They cover the last minutes, which now lie in the future.
-const STATISTICS_SURVIVE_MS: u64 = 60_000;
+const STATISTICS_SURVIVE_MS: Millis = Millis(60_000);
 
 /// A step back, and how far the state has been adjusted to it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct RewindRow {
     rewind: Rewind,
     /// The sum of this step and all earlier ones, less their reversals. Only that of the last row is kept up to date.
-    total_ms: u64,
+    total_ms: Millis,
     reversal: Option<Reversal>,
     /// The jobs below this id were submitted before the step.
     next_id: JobId,
@@ -46,7 +46,7 @@ pub(crate) struct Reversal {
     pub(crate) since_index: u64,
     /// The first entry that has the right time again.
     pub(crate) index: u64,
-    pub(crate) by_ms: u64,
+    pub(crate) by_ms: Millis,
 }
 
 #[derive(Clone, Debug)]
@@ -70,7 +70,7 @@ footprint!(Rewinds { table });
 #[derive(Clone, Debug)]
 pub struct SubmitOrder {
     /// For each step back, the first job after it and the corrected time.
-    steps: Vec<(JobId, u64)>,
+    steps: Vec<(JobId, LogTime)>,
 }
 
 impl SubmitOrder {
@@ -81,9 +81,9 @@ impl SubmitOrder {
     }
 
     #[must_use]
-    pub fn time_ms(&self, job: JobId, submitted_at_ms: u64) -> u64 {
+    pub fn time_ms(&self, job: JobId, submitted_at_ms: LogTime) -> LogTime {
         let later = self.steps.iter().filter(|(next_id, _)| job < *next_id);
-        later.map(|(_, to_ms)| *to_ms).fold(submitted_at_ms, u64::min)
+        later.map(|(_, to_ms)| *to_ms).fold(submitted_at_ms, LogTime::min)
     }
 }
 
@@ -92,8 +92,8 @@ impl Rewinds {
         self.table.iter().map(|(_, row)| row)
     }
 
-    fn total_ms(&self) -> u64 {
-        self.rows().last().map_or(0, |row| row.total_ms)
+    fn total_ms(&self) -> Millis {
+        self.rows().last().map_or(Millis::ZERO, |row| row.total_ms)
     }
 
     pub(crate) fn reversals(&self) -> impl Iterator<Item = Reversal> {
@@ -101,7 +101,7 @@ impl Rewinds {
     }
 
     /// Records which steps back a jump forwards reverses, newest first.
-    pub(crate) fn reverse(&mut self, index: u64, jump_ms: u64) {
+    pub(crate) fn reverse(&mut self, index: u64, jump_ms: Millis) {
         let Some(last) = self.rows().last().map(|row| row.rewind.index) else { return };
         let open = Vec::from_iter(self.rows().filter(|row| row.reversal.is_none()).map(|row| row.rewind));
         let mut left_ms = jump_ms;
@@ -118,17 +118,17 @@ impl Rewinds {
 
     /// Converts log time to *forward time*, which follows the clocks forwards, but neither backwards nor on their
     /// return.
-    pub(crate) fn forward_ms(&self, log_ms: u64) -> u64 {
-        log_ms.saturating_add(self.total_ms())
+    pub(crate) fn to_forward(&self, log_ms: LogTime) -> ForwardTime {
+        ForwardTime(log_ms.0) + self.total_ms()
     }
 
     /// Converts forward time to log time.
-    pub(crate) fn log_ms(&self, forward_ms: u64) -> u64 {
-        forward_ms.saturating_sub(self.total_ms())
+    pub(crate) fn to_log(&self, forward_ms: ForwardTime) -> LogTime {
+        LogTime(forward_ms.0) - self.total_ms()
     }
 
     /// Returns the last step that went back across a time.
-    pub(crate) fn last_across(&self, time_ms: u64) -> Option<Rewind> {
+    pub(crate) fn last_across(&self, time_ms: LogTime) -> Option<Rewind> {
         let all = self.rows().map(|row| row.rewind);
         all.filter(|rewind| rewind.to_ms < time_ms && time_ms <= rewind.left_at_ms()).last()
     }
@@ -156,7 +156,7 @@ impl Jobs {
     pub(crate) fn begin_rewind(&mut self, rewind: Rewind) {
         let row = RewindRow {
             rewind,
-            total_ms: self.rewinds.total_ms().saturating_add(rewind.by_ms),
+            total_ms: self.rewinds.total_ms() + rewind.by_ms,
             reversal: None,
             next_id: self.next_id,
             schedules_after: (!self.schedules.table.is_empty()).then(Name::default),

@@ -6,7 +6,7 @@
 //! so only periods need a table.
 
 use raftdeck_state_machine::{At, Feature, Set, Table, Tracked, digest, footprint};
-use raftdeck_types::{JobId, JobState, Name, scoped};
+use raftdeck_types::{ForwardTime, JobId, JobState, LogTime, Millis, Name, scoped};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -21,13 +21,13 @@ use crate::job::{
 };
 
 /// How long a tick waits after a period has ended, see [`Uniques::due_ms`].
-const DROP_DELAY_MS: u64 = 5_000;
+const DROP_DELAY_MS: Millis = Millis(5_000);
 
 /// A unique key that is held for a fixed period.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Period {
     /// In forward time, like all times of this table (see `time_rewinds.rs`).
-    until_ms: u64,
+    until_ms: ForwardTime,
     /// The reply to the submit that took the key. Duplicates get this reply once the job has finished.
     first: Submitted,
 }
@@ -53,7 +53,7 @@ pub(crate) struct Uniques {
     held: Set<(Name, JobId)>,
     pub(crate) periods: Tracked<PeriodTable>,
     /// The periods, ordered by end time.
-    ends: Set<(u64, Name)>,
+    ends: Set<(ForwardTime, Name)>,
 }
 
 footprint!(Uniques { held, periods, ends });
@@ -93,9 +93,9 @@ impl Uniques {
     }
 
     /// Drops up to `maximum` periods that have ended, oldest first.
-    pub(crate) fn drop_ended(&mut self, now_ms: u64, maximum: u32, ledger: &mut Ledger) {
+    pub(crate) fn drop_ended(&mut self, now: ForwardTime, maximum: u32, ledger: &mut Ledger) {
         for _ in 0..maximum {
-            let Some((_, key)) = self.ends.first().filter(|(until_ms, _)| *until_ms <= now_ms).cloned() else { return };
+            let Some((_, key)) = self.ends.first().filter(|(until_ms, _)| *until_ms <= now).cloned() else { return };
             self.forget(&key, ledger);
         }
     }
@@ -108,8 +108,8 @@ impl Uniques {
     }
 
     /// Returns when a tick should drop ended periods. We wait a little, so that one tick can drop many.
-    pub(crate) fn due_ms(&self) -> Option<u64> {
-        self.ends.first().map(|(until_ms, _)| until_ms.saturating_add(DROP_DELAY_MS))
+    pub(crate) fn due_ms(&self) -> Option<ForwardTime> {
+        self.ends.first().map(|(until_ms, _)| *until_ms + DROP_DELAY_MS)
     }
 
     /// Records a new job's key, if the job holds it for a fixed period.
@@ -118,12 +118,12 @@ impl Uniques {
         queue: &Name,
         unique: &Unique,
         first: Submitted,
-        now_ms: u64,
+        now: ForwardTime,
         ledger: &mut Ledger,
     ) {
         if let Until::Time { period_ms } = unique.until {
             let key = scoped(queue, &unique.key);
-            let until_ms = now_ms.saturating_add(period_ms);
+            let until_ms = now + period_ms;
             if let Some(before) = self.periods.get(&key) {
                 self.ends.remove(&(before.until_ms, key.clone()));
             }
@@ -136,11 +136,11 @@ impl Uniques {
 
 impl Jobs {
     /// Returns the job that holds a key, as the reply that a duplicate submit gets.
-    pub(crate) fn holder(&self, queue: &Name, unique: &Unique, now_ms: u64) -> Option<Submitted> {
+    pub(crate) fn holder(&self, queue: &Name, unique: &Unique, now: LogTime) -> Option<Submitted> {
         let key = scoped(queue, &unique.key);
         // The key is held either by a live job because of its state, or by a period that has not ended.
         let held = self.uniques.held.range((key.clone(), JobId(0))..).next().filter(|(held, _)| *held == key);
-        let period = self.uniques.periods.get(&key).filter(|period| period.until_ms > self.rewinds.forward_ms(now_ms));
+        let period = self.uniques.periods.get(&key).filter(|period| period.until_ms > self.rewinds.to_forward(now));
         let job = held.map(|(_, job)| *job).or_else(|| Some(period?.first.id))?;
         match self.live.get(&job) {
             Some(live) => Some(Submitted { id: job, state: live.state, index: live.submit_index, duplicate: true }),

@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 
 use raftdeck_state_machine::{Footprint as _, Map, Set, Table, Tracked, footprint, tree_bytes};
-use raftdeck_types::{Name, scoped};
+use raftdeck_types::{LogTime, Name, SteadyTime, scoped};
 use serde::{Deserialize, Serialize};
 
 use super::activity::{LastStart, Presence, SHORT_WAIT_MS};
@@ -30,7 +30,7 @@ pub struct Worker {
     /// The worker is shutting down, and takes no new jobs.
     pub stopping: bool,
     /// When the worker last registered, in steady time.
-    pub seen_ms: u64,
+    pub seen_ms: SteadyTime,
 }
 
 #[derive(Clone, Debug)]
@@ -54,7 +54,7 @@ pub(crate) struct HandlerTable;
 impl Table for HandlerTable {
     const NAME: &'static str = "handlers";
     type Key = Name;
-    type Value = u64;
+    type Value = SteadyTime;
 }
 
 #[derive(Clone, Debug, Default)]
@@ -62,7 +62,7 @@ pub(crate) struct Workers {
     pub(crate) table: Tracked<WorkerTable>,
     pub(crate) handlers: Tracked<HandlerTable>,
     /// The workers by the time of their last registration.
-    by_age: Set<(u64, Name)>,
+    by_age: Set<(SteadyTime, Name)>,
     /// Counts of running jobs, keyed by worker for its total, and by `scoped(worker, label)` for each label.
     running: Map<Name, u32>,
 }
@@ -137,13 +137,13 @@ impl Workers {
     }
 
     /// Returns when the oldest registration expires.
-    pub(crate) fn due_ms(&self) -> Option<u64> {
-        self.by_age.first().map(|(seen_ms, _)| seen_ms.saturating_add(WORKER_TTL_MS))
+    pub(crate) fn due_ms(&self) -> Option<SteadyTime> {
+        self.by_age.first().map(|(seen_ms, _)| *seen_ms + WORKER_TTL_MS)
     }
 
     /// Removes the workers whose registration has expired. The statistics remember whether each had announced its stop.
-    pub(crate) fn drop_expired(&mut self, now_ms: u64, ledger: &mut Ledger, statistics: &mut Statistics) {
-        while self.due_ms().is_some_and(|due_ms| due_ms <= now_ms)
+    pub(crate) fn drop_expired(&mut self, now: SteadyTime, ledger: &mut Ledger, statistics: &mut Statistics) {
+        while self.due_ms().is_some_and(|due_ms| due_ms <= now)
             && let Some((_, name)) = self.by_age.pop_first()
         {
             if let Some(worker) = self.table.remove(&name) {
@@ -164,7 +164,7 @@ impl Jobs {
     }
 
     /// Returns whether a worker, registered or not, is running a job or has started one since `since_ms`.
-    pub fn has_worked_since(&self, worker: &str, since_ms: u64) -> bool {
+    pub fn has_worked_since(&self, worker: &str, since_ms: LogTime) -> bool {
         self.workers.running.contains_key(worker)
             || self.statistics.overall.starts.get(worker).is_some_and(|start| start.at_ms > since_ms)
     }
@@ -172,7 +172,7 @@ impl Jobs {
     /// Returns whether a worker is keeping up with its queues at this priority. That is the case if its last job
     /// started after `since_ms`, had barely waited, and was no more urgent than `priority`. The worker would have taken
     /// an older job of this priority first, had any of its queues contained one.
-    pub fn has_kept_up_since(&self, worker: &str, priority: u8, since_ms: u64) -> bool {
+    pub fn has_kept_up_since(&self, worker: &str, priority: u8, since_ms: LogTime) -> bool {
         let start = self.statistics.overall.starts.get(worker);
         start.is_some_and(|start| {
             start.at_ms > since_ms && start.waited_ms < SHORT_WAIT_MS && start.priority >= priority
@@ -184,7 +184,7 @@ impl Jobs {
     }
 
     /// Returns the workers that are running a job or have started one since `since_ms`. A name may appear twice.
-    pub fn workers_at_work(&self, since_ms: u64) -> impl Iterator<Item = &Name> {
+    pub fn workers_at_work(&self, since_ms: LogTime) -> impl Iterator<Item = &Name> {
         let recent = self.statistics.overall.starts.iter().filter(move |(_, start)| start.at_ms > since_ms);
         self.workers.running.iter().map(|(name, _)| name).chain(recent.map(|(name, _)| name))
     }

@@ -1,5 +1,7 @@
 //! Limits: jobs that are no longer in memory, and extreme values in entries.
 
+use raftdeck_types::{LogTime, Millis};
+
 use super::*;
 use crate::{LeaseStatus, Name};
 
@@ -24,20 +26,20 @@ fn extreme_numbers_do_not_overflow() {
     log.stamp_ms = u64::MAX - 1;
     let extreme = NewJob {
         priority: u8::MAX,
-        delay_ms: u64::MAX,
-        run_at_ms: Some(u64::MAX),
+        delay_ms: Millis::MAX,
+        run_at_ms: Some(LogTime::MAX),
         max_attempts: u32::MAX,
-        timeout_ms: Some(u64::MAX),
+        timeout_ms: Some(Millis::MAX),
         ..job()
     };
     log.submit(extreme.clone());
-    log.submit(NewJob { max_attempts: 0, delay_ms: 0, run_at_ms: None, ..extreme });
+    log.submit(NewJob { max_attempts: 0, delay_ms: Millis::ZERO, run_at_ms: None, ..extreme });
     let op = Op::Claim(Claim {
         worker: Name::default(),
         queues: vec![Name::default(); 3],
         handlers: vec!["h".into(), Name::default()],
         max_jobs: u32::MAX,
-        lease_ms: u64::MAX,
+        lease_ms: Millis::MAX,
         round_robin: false,
     });
     assert_eq!(log.apply(op), Reply::Claimed(vec![]));

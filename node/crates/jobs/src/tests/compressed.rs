@@ -2,6 +2,7 @@
 
 use proptest::prelude::*;
 use raftdeck_state_machine::Operation as _;
+use raftdeck_types::Stamp;
 
 use super::*;
 use crate::Payload;
@@ -20,7 +21,7 @@ fn compressed(op: &Op) -> Op {
 }
 
 fn entry(op: &Op) -> Bytes {
-    Command::of_call(1, Call::of(op.clone()).by("shop")).encode()
+    Command::of_call(Stamp(1), Call::of(op.clone()).by("shop")).encode()
 }
 
 fn through_log(op: &Op) -> Op {

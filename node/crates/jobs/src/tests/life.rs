@@ -1,11 +1,13 @@
 //! Log time, the order of entries, and the history of a job.
 
+use raftdeck_types::{LogTime, Stamp};
+
 use super::*;
 
 #[test]
 #[should_panic(expected = "entry 1 is next, not 2")]
 fn an_entry_out_of_order_panics() {
-    TestLog::new().machine.apply(2, &Command::of(0, Op::Tick, None));
+    TestLog::new().machine.apply(2, &Command::of(Stamp::ZERO, Op::Tick, None));
 }
 
 #[test]
@@ -14,7 +16,7 @@ fn time_never_goes_back() {
     log.tick();
     log.stamp_ms = 400;
     log.tick();
-    assert_eq!(log.machine.now_ms(), 1000);
+    assert_eq!(log.machine.now(), LogTime(1000));
 }
 
 #[test]

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use raftdeck_types::Millis;
+
 use super::{
     model::{Model, ModelJob},
     *,
@@ -28,8 +30,8 @@ impl LimitsModel {
 }
 
 fn counts_until_ms(rate: Rate, started_ms: u64) -> u64 {
-    let part_ms = rate.period_ms.div_ceil(20);
-    (started_ms + rate.period_ms).div_ceil(part_ms) * part_ms
+    let part_ms = rate.period_ms.div_ceil(Millis(20));
+    (started_ms + rate.period_ms.0).div_ceil(part_ms) * part_ms
 }
 
 fn key(row: &ModelJob) -> Option<&Name> {
@@ -85,7 +87,7 @@ impl Model {
         let carry_over = |until: &mut Vec<u64>, old: Option<Rate>, new: Option<Rate>| match old.zip(new) {
             Some((old, new)) if format.has(Feature::RatesKeepStarts) => {
                 for until_ms in until.iter_mut().filter(|_| old.period_ms != new.period_ms) {
-                    *until_ms = counts_until_ms(new, (*until_ms - old.period_ms).min(now_ms));
+                    *until_ms = counts_until_ms(new, (*until_ms - old.period_ms.0).min(now_ms));
                 }
                 true
             }

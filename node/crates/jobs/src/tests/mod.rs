@@ -1,5 +1,7 @@
 //! Tests of individual rules, and a comparison of the whole machine with a reference model.
 
+use raftdeck_types::{Millis, Stamp};
+
 mod bounds;
 mod compressed;
 mod lease;
@@ -93,7 +95,7 @@ impl TestLog {
     }
 
     pub(crate) fn apply_at(&mut self, op: impl Into<Call>, session: Option<SessionCall>) -> Answer<Reply> {
-        let command = Command::of_call(self.stamp_ms, op.into().in_session(session));
+        let command = Command::of_call(Stamp(self.stamp_ms), op.into().in_session(session));
         let mut answers = self.machine.apply(self.machine.applied() + 1, &command).answers;
         assert_eq!(answers.len(), 1);
         answers.remove(0)
@@ -120,8 +122,14 @@ impl TestLog {
     pub(crate) fn claim_from(&mut self, queues: &[&str], handlers: &[&str], max_jobs: u32) -> Vec<ClaimedJob> {
         let words = |words: &[&str]| words.iter().map(|&word| word.into()).collect();
         let (queues, handlers, worker) = (words(queues), words(handlers), "w1".into());
-        let reply =
-            self.apply(Op::Claim(Claim { worker, queues, handlers, max_jobs, lease_ms: 30_000, round_robin: false }));
+        let reply = self.apply(Op::Claim(Claim {
+            worker,
+            queues,
+            handlers,
+            max_jobs,
+            lease_ms: Millis(30_000),
+            round_robin: false,
+        }));
         let Reply::Claimed(jobs) = reply else { panic!("not the reply to a claim") };
         jobs
     }
@@ -140,7 +148,7 @@ impl TestLog {
     }
 
     pub(crate) fn heartbeat(&mut self, lease: Lease) -> Result<Renewed, LeaseRefusal> {
-        let reply = self.apply(Op::Heartbeat(Heartbeat { leases: vec![lease], lease_ms: 30_000 }));
+        let reply = self.apply(Op::Heartbeat(Heartbeat { leases: vec![lease], lease_ms: Millis(30_000) }));
         let Reply::Heartbeats(replies) = reply else { panic!("not the reply to a heartbeat") };
         replies[0]
     }
@@ -162,7 +170,8 @@ impl TestLog {
         retry_after_ms: Option<u64>,
         non_retryable: bool,
     ) -> Result<Settled, LeaseRefusal> {
-        let failure = Failure { job, token, error: "boom".into(), retry_after_ms, non_retryable };
+        let failure =
+            Failure { job, token, error: "boom".into(), retry_after_ms: retry_after_ms.map(Millis), non_retryable };
         let Reply::Failed(replies) = self.apply(Op::Fail(Failures { failures: vec![failure] })) else {
             panic!("not the reply to a fail")
         };
@@ -256,14 +265,14 @@ pub(crate) fn in_format(mut machine: Machine, format: LogFormat) -> Machine {
         table.load(key, &record).unwrap();
     }
     let applied = machine.applied();
-    let meta = machine.service().meta(machine.now_ms(), machine.state_hash());
+    let meta = machine.service().meta(machine.now(), machine.state_hash());
     let machine = machine.restore_with(applied, &meta, |_| Ok(())).unwrap();
     assert_eq!(machine.service().format, format);
     machine
 }
 
 pub(crate) fn job() -> NewJob {
-    NewJob { handler: "h".into(), backoff: Backoff::Fixed { delay_ms: 5000 }, ..NewJob::default() }
+    NewJob { handler: "h".into(), backoff: Backoff::Fixed { delay_ms: Millis(5000) }, ..NewJob::default() }
 }
 
 pub(crate) fn keyed(key: &str) -> NewJob {
@@ -281,8 +290,8 @@ pub(crate) fn every_5s(overlap: Overlap) -> Schedule {
         job: job(),
         overlap,
         catch_up: CatchUp::default(),
-        catch_up_ms: 3_600_000,
-        jitter_ms: 0,
+        catch_up_ms: Millis(3_600_000),
+        jitter_ms: Millis::ZERO,
         start_ms: None,
         end_ms: None,
         extras: Default::default(),
@@ -311,7 +320,7 @@ pub(crate) fn claim_of(queues: &[Name], handlers: &[Name]) -> Claim {
         queues: queues.into(),
         handlers: handlers.into(),
         max_jobs: 1,
-        lease_ms: 30_000,
+        lease_ms: Millis(30_000),
         round_robin: false,
     }
 }

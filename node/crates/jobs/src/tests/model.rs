@@ -4,6 +4,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use raftdeck_types::LogTime;
+
 use super::{limits_model::LimitsModel, options_model::Options, schedule_model::Planned, *};
 use crate::{LeaseStatus, Name, job::backoff};
 
@@ -104,7 +106,7 @@ impl ModelJob {
 
     fn expires_ms(&self) -> Option<u64> {
         self.options.iter().find_map(|option| match option {
-            JobOption::Expires { after_ms } => Some(self.submitted_at_ms + after_ms),
+            JobOption::Expires { after_ms } => Some(self.submitted_at_ms + after_ms.0),
             _ => None,
         })
     }
@@ -143,9 +145,9 @@ impl Model {
 
     pub(crate) fn apply(&mut self, index: u64, command: &Command) -> Vec<Answer<Reply>> {
         if let Some(elapsed_ms) = command.elapsed_ms {
-            self.skip_time(command.stamp_ms.saturating_sub(self.now_ms + elapsed_ms));
+            self.skip_time(command.stamp_ms.0 - (self.now_ms + elapsed_ms.0));
         }
-        self.now_ms = self.now_ms.max(command.stamp_ms);
+        self.now_ms = self.now_ms.max(command.stamp_ms.0);
         self.index = index;
         let mut replies = Vec::new();
         for call in &command.calls {
@@ -226,13 +228,13 @@ impl Model {
         let row = self.jobs.iter().find(|row| row.id == job.id)?;
         let lease = row.lease.as_ref().filter(|lease| lease.token == job.token)?;
         let parents = self.options.parents_of(row, self.format);
-        Some(ClaimedJob { deadline_ms: lease.deadline_ms, steps: row.progress().steps, parents, ..job })
+        Some(ClaimedJob { deadline_ms: LogTime(lease.deadline_ms), steps: row.progress().steps, parents, ..job })
     }
 
     fn forget_sessions(&mut self) {
         let (now_ms, limits) = (self.now_ms, self.limits);
         for session in &mut self.sessions {
-            session.forgotten |= session.active_ms + limits.ttl_ms <= now_ms;
+            session.forgotten |= session.active_ms + limits.ttl_ms.0 <= now_ms;
         }
         loop {
             let known = || self.sessions.iter().filter(|session| !session.forgotten);
@@ -268,7 +270,7 @@ impl Model {
             Op::SendEvent(SendEvent { event }) => Reply::EventSent { waiting: self.signal_event(event) },
             Op::Claim(claim) => Reply::Claimed(self.claim(index, claim)),
             Op::Heartbeat(Heartbeat { leases, lease_ms }) => {
-                let renewed = leases.iter().map(|&lease| self.heartbeat(lease, *lease_ms)).collect();
+                let renewed = leases.iter().map(|&lease| self.heartbeat(lease, lease_ms.0)).collect();
                 if self.any_holder_is_quiet(leases) {
                     Reply::QuietHeartbeats(renewed)
                 } else {
@@ -294,7 +296,11 @@ impl Model {
                 failures
                     .iter()
                     .map(|failure| {
-                        let report = Ending::Fail(failure.error.clone(), failure.retry_after_ms, failure.non_retryable);
+                        let report = Ending::Fail(
+                            failure.error.clone(),
+                            failure.retry_after_ms.map(u64::from),
+                            failure.non_retryable,
+                        );
                         self.settle(failure.job, failure.token, report)
                     })
                     .collect(),
@@ -311,7 +317,7 @@ impl Model {
             Op::Retry(Retry { job, record: None, .. }) => Reply::Retried(self.retry(*job)),
             Op::PauseQueue(PauseQueue { queue, paused }) => Reply::QueuePaused(self.pause(queue, *paused)),
             Op::Release(Release { leases, delay_ms }) => {
-                Reply::Released(leases.iter().map(|&lease| self.release(lease, *delay_ms)).collect())
+                Reply::Released(leases.iter().map(|&lease| self.release(lease, delay_ms.0)).collect())
             }
             Op::SetSchedule(request) => Reply::Scheduled(self.set_schedule(request)),
             Op::RunSchedule(request) => self.run_schedule(request),
@@ -323,7 +329,7 @@ impl Model {
             // A purge deletes records in storage, and invalidates earlier reads.
             Op::Purge(Purge { older_than_ms, .. }) => {
                 self.deleted_at = index;
-                Reply::Purged { before_ms: self.now_ms.saturating_sub(*older_than_ms) }
+                Reply::Purged { before_ms: LogTime(self.now_ms.saturating_sub(older_than_ms.0)) }
             }
         }
     }
@@ -398,7 +404,7 @@ impl Model {
 
     fn submit(&mut self, index: u64, jobs: &[(NewJob, Vec<JobOption>)]) -> Result<Vec<Submitted>, SubmitRefusal> {
         let (now_ms, ttl_ms) = (self.now_ms, self.bounds.key_ttl_ms);
-        self.keys.retain(|key| key.at_ms + ttl_ms > now_ms);
+        self.keys.retain(|key| key.at_ms + ttl_ms.0 > now_ms);
         // A refused bulk changes nothing.
         self.options.known_jobs = self.jobs.len();
         let before = (self.jobs.clone(), self.keys.clone(), self.options.clone(), self.finished);
@@ -445,8 +451,8 @@ impl Model {
     }
 
     pub(super) fn add(&mut self, new: &NewJob, mut options: Vec<JobOption>) -> (JobId, JobState) {
-        let run_at_ms = new.run_at_ms.unwrap_or(0).max(self.now_ms) + new.delay_ms;
-        let state = if run_at_ms <= self.now_ms { JobState::Available } else { JobState::Scheduled };
+        let run_at_ms = new.run_at_ms.unwrap_or(LogTime::ZERO).max(LogTime(self.now_ms)) + new.delay_ms;
+        let state = if run_at_ms <= LogTime(self.now_ms) { JobState::Available } else { JobState::Scheduled };
         let state = if options.contains(&JobOption::Suspended) { JobState::Suspended } else { state };
         options.retain(|option| *option != JobOption::Suspended);
         let waits = options.iter().any(JobOption::is_condition);
@@ -458,7 +464,7 @@ impl Model {
             state,
             attempt: 0,
             lost_attempts: 0,
-            run_at_ms,
+            run_at_ms: run_at_ms.0,
             lease: None,
             cancel_requested: false,
             finish_seq: None,
@@ -523,8 +529,8 @@ impl Model {
             row.options.retain(|option| !matches!(option, JobOption::Expires { .. }));
             row.state = JobState::Running;
             row.attempt += 1;
-            let (token, deadline_ms) = (LeaseToken(index), self.now_ms + lease_ms);
-            let timeout_at_ms = row.new.timeout_ms.map(|timeout_ms| self.now_ms + timeout_ms);
+            let (token, deadline_ms) = (LeaseToken(index), self.now_ms + lease_ms.0);
+            let timeout_at_ms = row.new.timeout_ms.map(|timeout_ms| self.now_ms + timeout_ms.0);
             row.lease = Some(RowLease { worker: worker.clone(), token, deadline_ms, timeout_at_ms });
             claimed.push(ClaimedJob {
                 absent: None,
@@ -533,7 +539,7 @@ impl Model {
                 attempt: row.attempt,
                 lost_attempts: row.lost_attempts,
                 max_attempts: row.new.max_attempts,
-                deadline_ms,
+                deadline_ms: LogTime(deadline_ms),
                 timeout_ms: row.new.timeout_ms,
                 queue: row.new.queue.clone(),
                 handler: row.new.handler.clone(),
@@ -559,7 +565,7 @@ impl Model {
             && let Some(live) = row.lease.as_mut().filter(|live| live.token == lease.token)
         {
             live.deadline_ms = now_ms + lease_ms;
-            return Ok(Renewed { deadline_ms: live.deadline_ms, cancel_requested: row.cancel_requested });
+            return Ok(Renewed { deadline_ms: LogTime(live.deadline_ms), cancel_requested: row.cancel_requested });
         }
         Err(self.refusal(lease.job, lease.token))
     }
@@ -711,7 +717,7 @@ impl Model {
         } else {
             row.state = JobState::Retryable;
             let backoff_ms = backoff::delay_ms(row.new.backoff, row.id, row.attempt);
-            row.run_at_ms = now_ms + retry_after_ms.unwrap_or(backoff_ms);
+            row.run_at_ms = now_ms + retry_after_ms.unwrap_or(backoff_ms.0);
         }
         self.state_changed(job)
     }

@@ -1,5 +1,7 @@
 //! Batches, fairness, expiry and snoozing.
 
+use raftdeck_types::{LogTime, Millis};
+
 use super::*;
 
 fn after_batch(log: &mut TestLog, if_failed: IfFailed) -> Result<JobId, SubmitRefusal> {
@@ -62,7 +64,8 @@ fn keys_take_turns_by_their_weights() {
 #[test]
 fn a_job_that_does_not_start_in_time_is_discarded() {
     let mut log = TestLog::new();
-    let jobs = [10, 10, 20].map(|after_ms| log.submit_with(job(), vec![JobOption::Expires { after_ms }]).unwrap().id);
+    let jobs = [10, 10, 20]
+        .map(|after_ms| log.submit_with(job(), vec![JobOption::Expires { after_ms: Millis(after_ms) }]).unwrap().id);
     log.claim();
     assert_eq!(log.wait(10).tick(), 1);
     assert_eq!(log.wait(10).claim_from(&[], &["h"], 1), [], "a claim does not wait for the tick");
@@ -74,7 +77,7 @@ fn a_snoozed_job_keeps_its_attempts_and_its_place_in_its_key() {
     let mut log = TestLog::new();
     let jobs = [(); 2].map(|()| log.submit_with(job(), vec![JobOption::Key("k".into())]).unwrap().id);
     let leases = vec![log.claim()];
-    log.apply(Op::Release(Release { leases, delay_ms: 100 }));
+    log.apply(Op::Release(Release { leases, delay_ms: Millis(100) }));
     assert_eq!(log.claim_from(&[], &["h"], 1), []);
     log.wait(100).tick();
     assert_eq!((log.claim().job, log.job(jobs[0]).attempt), (jobs[0], 1));
@@ -100,11 +103,14 @@ fn urgent_jobs_do_not_push_a_new_key_behind_a_backlog() {
 fn replaced_work_has_its_own_labels_and_expiry() {
     let mut log = TestLog::new();
     let unique = JobOption::Unique(Unique { key: "u".into(), until: Until::Finished, if_exists: IfExists::Replace });
-    let mut options = vec![unique, JobOption::Expires { after_ms: 10 }];
+    let mut options = vec![unique, JobOption::Expires { after_ms: Millis(10) }];
     let id = log.submit_with(job(), options.clone()).unwrap().id;
     options.push(JobOption::Needs("gpu".into()));
     log.wait(8).submit_with(job(), options).unwrap();
-    assert_eq!((log.job(id).expires_at_ms(), log.job(id).options.needs().count()), (Some(log.stamp_ms + 10), 1));
+    assert_eq!(
+        (log.job(id).expires_at_ms(), log.job(id).options.needs().count()),
+        (Some(LogTime(log.stamp_ms + 10)), 1)
+    );
 }
 
 #[test]

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use raftdeck_types::{LogTime, Millis};
+
 use super::{
     model::{Model, ModelJob},
     *,
@@ -139,11 +141,11 @@ impl Model {
             return Err(SubmitRefusal::NotReplaceable { key, job });
         }
         if replaces {
-            let run_at_ms = new.run_at_ms.unwrap_or(0).max(now_ms) + new.delay_ms;
+            let run_at_ms = new.run_at_ms.unwrap_or(LogTime::ZERO).max(LogTime(now_ms)) + new.delay_ms;
             row.new = NewJob { queue: row.new.queue.clone(), ..new.clone() };
             if unique.if_exists == IfExists::Debounce {
-                row.run_at_ms = run_at_ms;
-                let state = if run_at_ms > now_ms { JobState::Scheduled } else { JobState::Available };
+                row.run_at_ms = run_at_ms.0;
+                let state = if run_at_ms > LogTime(now_ms) { JobState::Scheduled } else { JobState::Available };
                 row.state =
                     if matches!(row.state, JobState::Blocked | JobState::Suspended) { row.state } else { state };
             }
@@ -154,7 +156,8 @@ impl Model {
                 match option {
                     JobOption::Needs(_) => row.options.push(option.clone()),
                     JobOption::Expires { after_ms } => {
-                        row.options.push(JobOption::Expires { after_ms: now_ms + after_ms - row.submitted_at_ms });
+                        row.options
+                            .push(JobOption::Expires { after_ms: Millis(now_ms + after_ms.0 - row.submitted_at_ms) });
                     }
                     _ => {}
                 }
@@ -212,7 +215,7 @@ impl Model {
 
     pub(super) fn keep_unique(&mut self, queue: &Name, options: &[JobOption], first: Submitted) {
         if let Some(Unique { key, until: Until::Time { period_ms }, .. }) = unique(options) {
-            self.options.periods.insert((queue.clone(), key.clone()), (self.now_ms + period_ms, first));
+            self.options.periods.insert((queue.clone(), key.clone()), (self.now_ms + period_ms.0, first));
         }
     }
 

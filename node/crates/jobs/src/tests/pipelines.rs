@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use raftdeck_types::Uptime;
+
 use super::{tables::Tables, *};
 use crate::{
     ANY_HANDLER, Condition, FinishedParent, Message, OutboxBatch, OutboxSender, Parents, Resume,
@@ -410,7 +412,7 @@ fn an_answer_leaves_only_with_its_evicted_result() {
     log.apply(log.jobs().arrival(watch, 0).op().0.unwrap());
     let result = log.complete_with_long_result(parent);
     log.write_to(&mut tables, 0);
-    let (_, departure) = OutboxSender::default().take(log.jobs(), 3, 0).remove(0);
+    let (_, departure) = OutboxSender::default().take(log.jobs(), 3, Uptime::ZERO).remove(0);
     assert!(departure.absent_results().eq([parent.job]));
     assert_eq!(departure.clone().into_batch(&BTreeMap::new()), None);
     let batch = OutboxBatch::Results(log.jobs().outbox(3).collect(), [(parent.job, result)].into());

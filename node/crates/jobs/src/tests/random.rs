@@ -9,6 +9,7 @@
 use std::collections::BTreeMap;
 
 use proptest::{collection::vec, option, prelude::*, sample::select};
+use raftdeck_types::{LogTime, Millis, Stamp};
 
 use super::{
     model::{Model, ModelJob},
@@ -22,20 +23,20 @@ use crate::{
 
 /// Small limits, so that the tests often reach them.
 const BOUNDS: Bounds = Bounds {
-    key_ttl_ms: 20_000,
+    key_ttl_ms: Millis(20_000),
     paused_max: 2,
     limited_max: 1,
     schedules_max: 2,
     fires_kept: 5,
     fires_max: 7,
     idle_queues_max: 1000,
-    idle_queue_ttl_ms: u64::MAX,
+    idle_queue_ttl_ms: Millis::MAX,
     recent_max: 4,
     claim_bytes_max: 8,
     tick_moves_max: 3,
 };
 
-const LIMITS: SessionLimits = SessionLimits { sessions_max: 3, ttl_ms: 10_000, bytes_max: 24 };
+const LIMITS: SessionLimits = SessionLimits { sessions_max: 3, ttl_ms: Millis(10_000), bytes_max: 24 };
 
 /// Returns an empty machine that has no format yet.
 fn machine() -> Machine {
@@ -163,7 +164,7 @@ fn action() -> impl Strategy<Value = Action> {
     let handlers = prop_oneof![Just(vec!["f".into(), "g".into()]), words(&["f", "g", "none"])];
     let claim = (worker(), words(&["a", "b", "none"]), handlers, 0..4_u32, lease_ms(), any::<bool>()).prop_map(
         |(worker, queues, handlers, max_jobs, lease_ms, round_robin)| {
-            Op::Claim(Claim { worker, queues, handlers, max_jobs, lease_ms, round_robin })
+            Op::Claim(Claim { worker, queues, handlers, max_jobs, lease_ms: Millis(lease_ms), round_robin })
         },
     );
     let register = (worker(), 0..3_u32, prop::bool::weighted(0.1)).prop_map(|(worker, gpus, stopping)| {
@@ -214,7 +215,16 @@ fn set_schedule() -> impl Strategy<Value = SetSchedule> {
             let cron = Cron::parse(&expression).unwrap();
             let job = NewJob { queue: "a".into(), handler: "f".into(), ..job() };
             let usual = every_5s(overlap);
-            let schedule = Schedule { expression, cron, job, catch_up, catch_up_ms, start_ms, end_ms, ..usual };
+            let schedule = Schedule {
+                expression,
+                cron,
+                job,
+                catch_up,
+                catch_up_ms: Millis(catch_up_ms),
+                start_ms: start_ms.map(LogTime),
+                end_ms: end_ms.map(LogTime),
+                ..usual
+            };
             SetSchedule { name: name.into(), schedule: Box::new(schedule), replace }
         },
     )
@@ -226,18 +236,22 @@ fn change_schedule() -> impl Strategy<Value = ChangeSchedule> {
         3 => Just(ScheduleChange::Resume),
         1 => Just(ScheduleChange::Remove),
         2 => (0..200_000_u64, 0..200_000_u64)
-            .prop_map(|(from_ms, until_ms)| ScheduleChange::Backfill { from_ms, until_ms }),
+            .prop_map(|(from_ms, until_ms)| ScheduleChange::Backfill { from_ms: LogTime(from_ms), until_ms: LogTime(until_ms) }),
     ];
     (select(vec!["s", "t"]), change).prop_map(|(name, change)| ChangeSchedule { name: name.into(), change })
 }
 
 fn queue_limits() -> impl Strategy<Value = QueueLimits> {
     let number = || option::weighted(0.4, 1..4_u32);
-    let rate =
-        || option::weighted(0.3, (1..4_u32, 1000..3000_u64).prop_map(|(jobs, period_ms)| Rate { jobs, period_ms }));
+    let rate = || {
+        option::weighted(
+            0.3,
+            (1..4_u32, 1000..3000_u64).prop_map(|(jobs, period_ms)| Rate { jobs, period_ms: Millis(period_ms) }),
+        )
+    };
     (number(), rate(), number(), rate(), option::weighted(0.2, 3..9_u32)).prop_map(
         |(running, rate, running_per_key, rate_per_key, waiting)| QueueLimits {
-            max_wait_ms: running.map(u64::from),
+            max_wait_ms: running.map(u64::from).map(Millis),
             max_discarded_ppm: running_per_key,
             running,
             rate,
@@ -252,7 +266,7 @@ fn options() -> impl Strategy<Value = Vec<JobOption>> {
     let until = prop_oneof![
         Just(Until::Finished),
         Just(Until::Started),
-        (1..3000_u64).prop_map(|period_ms| Until::Time { period_ms }),
+        (1..3000_u64).prop_map(|period_ms| Until::Time { period_ms: Millis(period_ms) }),
     ];
     let if_exists = select(vec![IfExists::Return, IfExists::Reject, IfExists::Replace, IfExists::Debounce]);
     let unique = (select(vec!["u", "v"]), until, if_exists)
@@ -271,7 +285,10 @@ fn options() -> impl Strategy<Value = Vec<JobOption>> {
         option::weighted(0.3, Just(JobOption::Batch("b".into())).boxed()),
         option::weighted(0.2, (1..9_u64).prop_map(|job| JobOption::RetryOf(JobId(job))).boxed()),
         option::weighted(0.3, Just(JobOption::Needs("gpu".into())).boxed()),
-        option::weighted(0.2, (1..3000_u64).prop_map(|after_ms| JobOption::Expires { after_ms }).boxed()),
+        option::weighted(
+            0.2,
+            (1..3000_u64).prop_map(|after_ms| JobOption::Expires { after_ms: Millis(after_ms) }).boxed(),
+        ),
     ];
     (others, option::of(key))
         .prop_map(|(others, key)| others.into_iter().chain(key.unwrap_or_default()).flatten().collect())
@@ -280,8 +297,8 @@ fn options() -> impl Strategy<Value = Vec<JobOption>> {
 fn new_job() -> impl Strategy<Value = NewJob> {
     let backoff = prop_oneof![
         Just(Backoff::Polynomial),
-        Just(Backoff::Fixed { delay_ms: 0 }),
-        (1..2000_u64).prop_map(|delay_ms| Backoff::Fixed { delay_ms }),
+        Just(Backoff::Fixed { delay_ms: Millis::ZERO }),
+        (1..2000_u64).prop_map(|delay_ms| Backoff::Fixed { delay_ms: Millis(delay_ms) }),
     ];
     let place = (select(vec!["a", "b"]), select(vec!["f", "g"]), 0..3_u8, 0..7_usize);
     let time = (option::weighted(0.2, 0..5000_u64), prop_oneof![3 => Just(0), 1 => 0..500_u64]);
@@ -294,10 +311,10 @@ fn new_job() -> impl Strategy<Value = NewJob> {
             handler: handler.into(),
             priority,
             payload: vec![7; size].into(),
-            run_at_ms,
-            delay_ms,
+            run_at_ms: run_at_ms.map(LogTime),
+            delay_ms: Millis(delay_ms),
             max_attempts,
-            timeout_ms,
+            timeout_ms: timeout_ms.map(Millis),
             backoff,
             idempotency_key: key.map(String::from),
         };
@@ -349,12 +366,12 @@ impl Bench {
         match self.command(step.action, step.call, self.stamp_ms.saturating_sub(step.behind_ms)) {
             Some(mut command) => {
                 for (action, call) in step.beside {
-                    let further = self.command(action, call, command.stamp_ms).map(|further| further.calls);
+                    let further = self.command(action, call, command.stamp_ms.0).map(|further| further.calls);
                     let joins = |call: &Call| command.can_append(&call.op);
                     command.calls.extend(further.filter(|calls| calls.iter().all(joins)).into_iter().flatten());
                 }
                 if step.jumps_ms > 0 && self.model.format.has(Feature::SteadyTime) {
-                    command.elapsed_ms = Some(step.passes_ms);
+                    command.elapsed_ms = Some(Millis(step.passes_ms));
                 }
                 self.apply(index, command);
             }
@@ -377,7 +394,7 @@ impl Bench {
         if let Action::Repeat(back) = action {
             let calls = self.log.iter().rev().flatten().flat_map(|(command, _)| command.calls.iter().rev());
             let Call { op, session, .. } = calls.filter(|call| call.session.is_some()).nth(back)?.clone();
-            return Some(Command::of(stamp_ms, op, session));
+            return Some(Command::of(Stamp(stamp_ms), op, session));
         }
         let op = self.op(action)?;
         let session = call.map(|(back, further)| {
@@ -388,7 +405,7 @@ impl Bench {
             call.seq += [1, 1, 0, 3][further as usize];
             *call
         });
-        Some(Command::of(stamp_ms, op, session))
+        Some(Command::of(Stamp(stamp_ms), op, session))
     }
 
     fn op(&self, action: Action) -> Option<Op> {
@@ -402,14 +419,17 @@ impl Bench {
                 Op::Claim(Claim { round_robin: false, ..claim })
             }
             Action::Op(op) => op,
-            Action::Snooze(pick, delay_ms) => Op::Release(Release { leases: vec![self.pick(pick)], delay_ms }),
+            Action::Snooze(pick, delay_ms) => {
+                Op::Release(Release { leases: vec![self.pick(pick)], delay_ms: Millis(delay_ms) })
+            }
             Action::Report(pick, name, value) => {
                 let progress = Progress { steps: [(name.into(), vec![value].into())].into(), ..Progress::default() };
                 Op::Report(Report { lease: self.pick(pick), progress: Box::new(progress) })
             }
-            Action::Heartbeat { picks, lease_ms } => {
-                Op::Heartbeat(Heartbeat { leases: picks.into_iter().map(|pick| self.pick(pick)).collect(), lease_ms })
-            }
+            Action::Heartbeat { picks, lease_ms } => Op::Heartbeat(Heartbeat {
+                leases: picks.into_iter().map(|pick| self.pick(pick)).collect(),
+                lease_ms: Millis(lease_ms),
+            }),
             Action::Ack(acks) => {
                 let ack = |(pick, other)| {
                     let Lease { job, token } = self.pick(pick);
@@ -418,21 +438,30 @@ impl Bench {
                 Op::Ack(Acks { acks: acks.into_iter().map(ack).collect() })
             }
             Action::Fail(failures) => {
-                let failure = |(pick, retry_after_ms, non_retryable)| {
+                let failure = |(pick, retry_after_ms, non_retryable): (_, Option<u64>, _)| {
                     let Lease { job, token } = self.pick(pick);
-                    Failure { job, token, error: "boom".into(), retry_after_ms, non_retryable }
+                    Failure {
+                        job,
+                        token,
+                        error: "boom".into(),
+                        retry_after_ms: retry_after_ms.map(Millis),
+                        non_retryable,
+                    }
                 };
                 Op::Fail(Failures { failures: failures.into_iter().map(failure).collect() })
             }
-            Action::Release(picks) => {
-                Op::Release(Release { leases: picks.into_iter().map(|pick| self.pick(pick)).collect(), delay_ms: 0 })
-            }
+            Action::Release(picks) => Op::Release(Release {
+                leases: picks.into_iter().map(|pick| self.pick(pick)).collect(),
+                delay_ms: Millis::ZERO,
+            }),
             Action::Cancel(job) => Op::Cancel(Cancel { job: JobId(job) }),
             Action::Retry(job) => Op::Retry(Retry::of(JobId(job))),
             Action::Requeue(Some(back), _) => Op::Retry(self.readings.iter().rev().nth(back)?.clone().into()),
             Action::Requeue(None, job) => Op::Retry(self.read(self.finals.get(&JobId(job))?).into()),
             Action::Pause(queue, paused) => Op::PauseQueue(PauseQueue { queue: queue.into(), paused }),
-            Action::Purge(older_than_ms) => Op::Purge(Purge { queue: None, state: None, older_than_ms }),
+            Action::Purge(older_than_ms) => {
+                Op::Purge(Purge { queue: None, state: None, older_than_ms: Millis(older_than_ms) })
+            }
             Action::SetSchedule(request) => Op::SetSchedule(*request),
             Action::RunSchedule(request) => Op::RunSchedule(request),
             Action::ChangeSchedule(request) => Op::ChangeSchedule(request),
@@ -523,11 +552,15 @@ impl Bench {
         let due = due.chain(self.model.workers.iter().map(|(.., until_ms)| *until_ms));
         let due = due.chain(self.model.periods_due_ms());
         let signals = (!self.model.options.signals.is_empty()).then_some(0);
-        assert_eq!(steady.next_due_ms(), due.chain(signals).chain(self.model.limits_set.due_ms()).min());
+        assert_eq!(steady.next_due_ms(), due.chain(signals).chain(self.model.limits_set.due_ms()).min().map(LogTime));
         assert_eq!(steady.schedules_after("").count(), schedules.len());
         for known in schedules {
             let history = steady.schedule_history(&known.name);
-            assert!(history.eq(known.fires.iter().map(|(time_ms, fire)| (*time_ms, *fire))), "schedule {}", known.name);
+            assert!(
+                history.eq(known.fires.iter().map(|(time_ms, fire)| (LogTime(*time_ms), *fire))),
+                "schedule {}",
+                known.name
+            );
         }
         assert!(steady.kept_results().eq(self.model.options.results.keys().copied()), "the same results are kept");
         let mut paused = self.model.paused.clone();
@@ -544,7 +577,7 @@ impl Bench {
         for row in rows {
             *counts.entry(&row.new.queue).or_default().get_mut(row.state) += 1;
             let job = steady.job(row.id).expect("the first machine keeps all jobs");
-            check_job(&steady.with_log_times(&job), row, self.model.format);
+            check_job(&job, steady.skipped, row, self.model.format);
         }
         assert!(steady.queues().eq(counts.iter().map(|(queue, counts)| (*queue, counts))), "the counts match the jobs");
         let live: Vec<_> = rows.iter().filter(|row| !row.state.is_final()).collect();
@@ -614,10 +647,12 @@ impl Bench {
     }
 }
 
-fn check_job(job: &Job, row: &ModelJob, format: LogFormat) {
-    assert_eq!((job.state, job.attempt, job.run_at_ms), (row.state, row.attempt, row.run_at_ms), "job {}", job.id);
+fn check_job(job: &Job, skipped: raftdeck_state_machine::Skipped, row: &ModelJob, format: LogFormat) {
+    assert_eq!((job.state, job.attempt, job.run_at_ms.0), (row.state, row.attempt, row.run_at_ms), "job {}", job.id);
     assert_eq!((job.cancel_requested, job.end.finish_seq), (row.cancel_requested, row.finish_seq));
-    let lease = job.lease.as_ref().map(|lease| (lease.token, lease.deadline_ms, lease.timeout_at_ms));
+    let to_log = |time_ms| skipped.to_log(time_ms).0;
+    let lease =
+        job.lease.as_ref().map(|lease| (lease.token, to_log(lease.deadline_ms), lease.timeout_at_ms.map(to_log)));
     assert_eq!(lease, row.lease.as_ref().map(|lease| (lease.token, lease.deadline_ms, lease.timeout_at_ms)));
     assert_eq!(job.lease.is_some(), job.state == JobState::Running, "exactly the running jobs have a lease");
     assert_eq!(job.payload, row.new.payload);
@@ -707,7 +742,7 @@ fn hash_from_scratch(tables: &Tables, meta: Meta) -> u64 {
         sum::<Name>(tables, "rotations"),
     ];
     let tables_digest = sums.into_iter().fold(tables_digest, u64::wrapping_add);
-    digest(&(jobs_digest, tables_digest, meta.next_id, meta.now_ms, meta.finish_seq))
+    digest(&(jobs_digest, tables_digest, meta.next_id, meta.now, meta.finish_seq))
 }
 
 fn check_logs(format: LogFormat, cases: u32) {

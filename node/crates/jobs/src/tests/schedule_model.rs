@@ -3,6 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use raftdeck_types::LogTime;
+
 use super::{
     model::{Model, ModelJob},
     *,
@@ -30,7 +32,7 @@ enum Plan {
 
 impl ModelJob {
     /// Returns the schedule that submitted the job, and the time of the run.
-    pub(super) fn scheduled(&self) -> Option<(Name, u64)> {
+    pub(super) fn scheduled(&self) -> Option<(Name, LogTime)> {
         self.options.iter().find_map(|option| match option {
             JobOption::Scheduled { schedule, at_ms } => Some((schedule.clone(), *at_ms)),
             _ => None,
@@ -42,8 +44,9 @@ impl Planned {
     fn next_after(&self, after_ms: u64) -> Option<u64> {
         let step = self.schedule.expression.trim_start_matches("*/").split(' ').next().unwrap();
         let step_ms = step.parse::<u64>().unwrap() * 1000;
-        let from_ms = (after_ms + 1).max(self.schedule.start_ms.unwrap_or(0));
-        Some(from_ms.div_ceil(step_ms) * step_ms).filter(|time_ms| *time_ms <= self.schedule.end_ms.unwrap_or(u64::MAX))
+        let from_ms = (after_ms + 1).max(self.schedule.start_ms.unwrap_or(LogTime::ZERO).0);
+        Some(from_ms.div_ceil(step_ms) * step_ms)
+            .filter(|time_ms| *time_ms <= self.schedule.end_ms.unwrap_or(LogTime::MAX).0)
     }
 
     fn times(&self, from_ms: u64, until_ms: u64) -> Vec<u64> {
@@ -62,11 +65,11 @@ impl Planned {
 
     /// Returns the earliest time that still runs, if the schedule has been due since `due_ms`.
     fn runs_from_ms(&self, due_ms: u64, now_ms: u64) -> u64 {
-        let on_time_ms = now_ms.saturating_sub(LATE_MS_MAX);
+        let on_time_ms = now_ms.saturating_sub(LATE_MS_MAX.0);
         if due_ms >= on_time_ms {
             return due_ms;
         }
-        let not_before_ms = on_time_ms.min(now_ms.saturating_sub(self.schedule.catch_up_ms));
+        let not_before_ms = on_time_ms.min(now_ms.saturating_sub(self.schedule.catch_up_ms.0));
         let last_ms = *self.times(due_ms, on_time_ms - 1).last().unwrap();
         match self.schedule.catch_up {
             CatchUp::All => not_before_ms,
@@ -115,7 +118,7 @@ impl Model {
             }
             known.is_last_job_outdated = self.format.has(Feature::SupersededJobs) && known.last_job.is_some();
         }
-        Ok(ScheduleOutcome { changed, next_ms: known.next_ms, submitted: 0 })
+        Ok(ScheduleOutcome { changed, next_ms: known.next_ms.map(LogTime), submitted: 0 })
     }
 
     pub(super) fn change_schedule(&mut self, request: &ChangeSchedule) -> Result<ScheduleOutcome, ScheduleRefusal> {
@@ -132,15 +135,15 @@ impl Model {
                 return Ok(ScheduleOutcome { changed: true, next_ms: None, submitted: 0 });
             }
             ScheduleChange::Backfill { from_ms, until_ms } => {
-                let until_ms = now_ms.min(*until_ms).min(known.next_ms.unwrap_or(u64::MAX) - 1);
-                let mut times = known.times(*from_ms, until_ms);
+                let until_ms = now_ms.min(until_ms.0).min(known.next_ms.unwrap_or(u64::MAX) - 1);
+                let mut times = known.times(from_ms.0, until_ms);
                 times.retain(|time_ms| !matches!(known.fires.get(time_ms), Some(Fire::Submitted(_))));
                 if times.len() > BACKFILL_MAX {
                     return Err(ScheduleRefusal::TooManyTimes { limit: BACKFILL_MAX as u64 });
                 }
                 times.iter().for_each(|time_ms| self.fire(place, *time_ms, Plan::Submit));
                 let (next_ms, submitted) = (self.schedules[place].next_ms, times.len() as u64);
-                return Ok(ScheduleOutcome { changed: submitted > 0, next_ms, submitted });
+                return Ok(ScheduleOutcome { changed: submitted > 0, next_ms: next_ms.map(LogTime), submitted });
             }
         };
         let changed = known.paused != paused;
@@ -148,7 +151,7 @@ impl Model {
             known.paused = paused;
             known.plan(now_ms);
         }
-        Ok(ScheduleOutcome { changed, next_ms: known.next_ms, submitted: 0 })
+        Ok(ScheduleOutcome { changed, next_ms: known.next_ms.map(LogTime), submitted: 0 })
     }
 
     pub(super) fn run_schedule(&mut self, RunSchedule { name }: &RunSchedule) -> Reply {
@@ -164,7 +167,7 @@ impl Model {
         {
             let job = last.id;
             self.retry(job).expect("a job in its backoff can be retried");
-            return Reply::ScheduleRetried(RunOutcome { job, next_ms });
+            return Reply::ScheduleRetried(RunOutcome { job, next_ms: next_ms.map(LogTime) });
         }
         let is_free = |time_ms: &u64| !time_ms.is_multiple_of(1000) && !known.fires.contains_key(time_ms);
         let time_ms = (self.now_ms..u64::MAX).find(is_free).unwrap();
@@ -173,7 +176,10 @@ impl Model {
             return Reply::ScheduleRan(Err(RunRefusal::Overlapped { job, state }));
         }
         self.fire(place, time_ms, plan);
-        Reply::ScheduleRan(Ok(RunOutcome { job: self.schedules[place].last_job.unwrap(), next_ms }))
+        Reply::ScheduleRan(Ok(RunOutcome {
+            job: self.schedules[place].last_job.unwrap(),
+            next_ms: next_ms.map(LogTime),
+        }))
     }
 
     /// Handles the next time that is due.
@@ -214,9 +220,9 @@ impl Model {
         }
         // While the schedule catches up, each run waits for the one before it.
         if runs_every_time && self.format.has(Feature::ScheduleTimes) {
-            let (_, last_ms) = last.scheduled().expect("the schedule has submitted it");
-            let is_late = time_ms + LATE_MS_MAX < self.now_ms || time_ms <= last.submitted_at_ms;
-            let last_was_late = last_ms + LATE_MS_MAX < last.submitted_at_ms;
+            let (_, LogTime(last_ms)) = last.scheduled().expect("the schedule has submitted it");
+            let is_late = time_ms + LATE_MS_MAX.0 < self.now_ms || time_ms <= last.submitted_at_ms;
+            let last_was_late = last_ms + LATE_MS_MAX.0 < last.submitted_at_ms;
             if is_late || last_was_late || last.parents().next().is_some() {
                 return Plan::WaitFor(last.id);
             }
@@ -233,10 +239,12 @@ impl Model {
             Plan::SkipFor(..) => return self.record_fire(place, time_ms, Fire::Overlapped),
         }
         if self.format.has(Feature::ScheduleTimes) {
-            options.push(JobOption::Scheduled { schedule: self.schedules[place].name.clone(), at_ms: time_ms });
+            options
+                .push(JobOption::Scheduled { schedule: self.schedules[place].name.clone(), at_ms: LogTime(time_ms) });
             self.drop_ended_periods(self.extra_moves());
         }
-        let job = NewJob { run_at_ms: Some(time_ms.min(self.now_ms)), ..self.schedules[place].schedule.job.clone() };
+        let job =
+            NewJob { run_at_ms: Some(LogTime(time_ms.min(self.now_ms))), ..self.schedules[place].schedule.job.clone() };
         let (id, _) = self.add(&job, options);
         self.schedules[place].last_job = Some(id);
         self.schedules[place].is_last_job_outdated = false;

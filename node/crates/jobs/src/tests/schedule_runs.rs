@@ -1,5 +1,7 @@
 //! Running a schedule manually, and replacing a failing schedule.
 
+use raftdeck_types::{LogTime, Millis};
+
 use super::*;
 use crate::Extras;
 
@@ -46,7 +48,7 @@ fn unique(until: Until) -> JobOption {
 
 #[test]
 fn a_new_payload_keeps_the_times_that_are_yet_to_be_made_up() {
-    let schedule = Schedule { catch_up: CatchUp::All, catch_up_ms: HOUR_MS, ..every_5s(Overlap::Allow) };
+    let schedule = Schedule { catch_up: CatchUp::All, catch_up_ms: Millis(HOUR_MS), ..every_5s(Overlap::Allow) };
     let runs_after_edit = |mut log: TestLog| {
         set(&mut log, &schedule, "old");
         log.wait(60_000);
@@ -64,7 +66,7 @@ fn the_next_run_supersedes_a_failing_job_of_a_replaced_definition() {
         every_5s(Overlap::Skip),
         Schedule { catch_up: CatchUp::All, ..every_5s(Overlap::Skip) },
         with_option(Overlap::Allow, unique(Until::Finished)),
-        with_option(Overlap::Skip, unique(Until::Time { period_ms: HOUR_MS })),
+        with_option(Overlap::Skip, unique(Until::Time { period_ms: Millis(HOUR_MS) })),
         with_option(Overlap::Skip, JobOption::Key("k".into())),
     ] {
         for is_manual in [false, true] {
@@ -175,20 +177,21 @@ fn a_log_of_format_6_keeps_its_behaviour_and_its_rows() {
 #[test]
 fn manual_runs_start_at_once_and_take_no_time_of_the_schedule() {
     let mut log = TestLog::new();
-    let job = NewJob { delay_ms: HOUR_MS, ..job() };
-    set(&mut log, &Schedule { job, jitter_ms: HOUR_MS, ..every_5s(Overlap::Allow) }, "");
+    let job = NewJob { delay_ms: Millis(HOUR_MS), ..job() };
+    set(&mut log, &Schedule { job, jitter_ms: Millis(HOUR_MS), ..every_5s(Overlap::Allow) }, "");
     log.wait(4000);
     for _ in 0..2 {
         assert_eq!(run(&mut log), Ok(log.claim().job));
     }
     log.tick();
-    let expected = [(5000, 3), (5001, 1), (5002, 2)].map(|(time_ms, job)| (time_ms, Fire::Submitted(JobId(job))));
+    let expected =
+        [(5000, 3), (5001, 1), (5002, 2)].map(|(time_ms, job)| (LogTime(time_ms), Fire::Submitted(JobId(job))));
     assert_eq!(Vec::from_iter(log.jobs().schedule_history("s")), expected);
 }
 
 #[test]
 fn a_refused_run_changes_nothing() {
-    let schedule = with_option(Overlap::Cancel, unique(Until::Time { period_ms: HOUR_MS }));
+    let schedule = with_option(Overlap::Cancel, unique(Until::Time { period_ms: Millis(HOUR_MS) }));
     let mut log = failing(TestLog::new(), &schedule);
     assert_eq!(run(&mut log), Err(RunRefusal::Duplicate));
     assert_eq!((log.state(JobId(1)), log.jobs().schedule_history("s").count()), (JobState::Retryable, 1));

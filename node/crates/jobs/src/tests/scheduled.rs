@@ -1,11 +1,13 @@
 //! The options and metadata of scheduled jobs, intervals, and making up missed runs one after another.
 
+use raftdeck_types::{LogTime, Millis, Stamp};
+
 use super::*;
 use crate::{Extras, Timing};
 
 fn set(log: &mut TestLog, schedule: Schedule) {
     let op = Op::from(SetSchedule { name: "s".into(), schedule: Box::new(schedule), replace: false });
-    let command = Command::of(0, op.clone(), None);
+    let command = Command::of(Stamp::ZERO, op.clone(), None);
     assert_eq!((op.validate(), Command::decode(&command.encode())), (Ok(()), Ok(command)));
     log.apply(op);
 }
@@ -14,7 +16,7 @@ fn set(log: &mut TestLog, schedule: Schedule) {
 fn run_in_turn(log: &mut TestLog) -> Vec<u64> {
     let mut times = Vec::new();
     while let [job] = &log.claim_from(&[], &["h"], 100)[..] {
-        times.extend(job.scheduled.as_ref().map(|(_, at_ms)| *at_ms));
+        times.extend(job.scheduled.as_ref().map(|(_, at_ms)| at_ms.0));
         log.ack(Lease { job: job.id, token: job.token }, "").unwrap();
     }
     times
@@ -58,9 +60,13 @@ fn an_interval_counts_from_its_start_or_from_1970() {
         let mut log = TestLog::new();
         set(
             &mut log,
-            Schedule { start_ms, extras: Extras { every_s, ..Extras::default() }, ..every_5s(Overlap::Skip) },
+            Schedule {
+                start_ms: start_ms.map(LogTime),
+                extras: Extras { every_s, ..Extras::default() },
+                ..every_5s(Overlap::Skip)
+            },
         );
-        assert_eq!(Vec::from_iter(log.jobs().upcoming_ms(&"s".into()).take(2)), expected);
+        assert_eq!(Vec::from_iter(log.jobs().upcoming_ms(&"s".into()).take(2).map(u64::from)), expected);
     }
 }
 
@@ -69,14 +75,14 @@ fn the_jobs_of_a_schedule_have_its_options_and_their_time_without_the_jitter() {
     let mut log = TestLog::new();
     let unique = JobOption::Unique(Unique { key: "k".into(), until: Until::Finished, if_exists: IfExists::Reject });
     let extras = Extras { options: vec![unique, JobOption::Needs("gpu".into())], every_s: None };
-    set(&mut log, Schedule { extras, jitter_ms: 60_000, ..every_5s(Overlap::Allow) });
+    set(&mut log, Schedule { extras, jitter_ms: Millis(60_000), ..every_5s(Overlap::Allow) });
     log.wait(9_000).tick();
     assert_eq!(
         Vec::from_iter(log.jobs().schedule_history("s")),
-        [(5_000, Fire::Submitted(JobId(1))), (10_000, Fire::Duplicate)]
+        [(LogTime(5_000), Fire::Submitted(JobId(1))), (LogTime(10_000), Fire::Duplicate)]
     );
     let options = &log.job(JobId(1)).options;
-    assert_eq!((options.needs().count(), options.scheduled()), (1, Some((&"s".into(), 5_000))));
+    assert_eq!((options.needs().count(), options.scheduled()), (1, Some((&"s".into(), LogTime(5_000)))));
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Rules of client sessions. `random.rs` tests them together with everything else.
 
+use raftdeck_types::Millis;
+
 use super::*;
 use crate::limits;
 
@@ -13,7 +15,7 @@ fn claim(max_jobs: u32) -> Op {
         queues: vec![],
         handlers: vec!["h".into()],
         max_jobs,
-        lease_ms: 30_000,
+        lease_ms: Millis(30_000),
         round_robin: false,
     })
 }
@@ -92,7 +94,7 @@ fn a_repeated_claim_gets_the_jobs_that_it_still_leases() {
     let mut log = TestLog::new();
     let session = log.open_session();
     for payload in ["a", "b", "c"] {
-        log.submit(NewJob { payload: payload.into(), timeout_ms: Some(99_000), ..job() });
+        log.submit(NewJob { payload: payload.into(), timeout_ms: Some(Millis(99_000)), ..job() });
     }
     let first = log.call(session, 1, claim(2));
     let Reply::Claimed(given) = &first.reply else { panic!("{first:?}") };
@@ -118,7 +120,7 @@ fn a_claim_without_a_job_is_executed_again() {
 
 #[test]
 fn an_idle_session_expires_by_log_time_and_its_calls_are_refused() {
-    let mut log = TestLog::with_session_limits(|limits| limits.ttl_ms = 100);
+    let mut log = TestLog::with_session_limits(|limits| limits.ttl_ms = Millis(100));
     let session = log.open_session();
     execute(log.wait(99), session, 1, submit());
     // A repeated call keeps the session alive, too.
@@ -183,7 +185,7 @@ fn sessions_are_restored() {
     assert!(log.machine.take_changes().tables.is_empty(), "restored rows are not written again");
     assert_eq!(log.call(session, 1, claim(1)), first);
     // An expired session is deleted from the tables.
-    log.wait(limits::SESSION_TTL_MS).open_session();
+    log.wait(limits::SESSION_TTL_MS.0).open_session();
     tables.write(&log.machine.take_changes());
     assert_eq!(tables.rows("sessions").len(), 1);
     log.machine = tables.restore().unwrap();

@@ -1,5 +1,7 @@
 //! What users are charged, and what a share refuses.
 
+use raftdeck_types::{LogTime, Millis};
+
 use super::*;
 use crate::{Block, Free, FreeCursor, ResourceKind, SetShare, Share, Stored, Usage};
 
@@ -25,7 +27,7 @@ fn is_admitted(log: &TestLog, call: &Call) -> bool {
 fn keys_and_periods(user: &str, count: usize) -> Call {
     let job = |number| {
         let key = Name::from(format!("{user}-{number}"));
-        let until = Until::Time { period_ms: 60_000 };
+        let until = Until::Time { period_ms: Millis(60_000) };
         (keyed(&key), vec![JobOption::Unique(Unique { key, until, if_exists: IfExists::Return })])
     };
     by(user, Op::Submit(Submit::with_options((0..count).map(job).collect())))
@@ -87,7 +89,7 @@ fn the_keys_of_a_user_without_a_share_get_half_of_the_memory() {
 fn periods_end_without_another_submit() {
     let mut log = TestLog::with_bounds(steps_of_ten);
     log.apply(keys_and_periods("shop", 5));
-    log.stamp_ms = log.jobs().next_due_ms().unwrap();
+    log.stamp_ms = log.jobs().next_due_ms().unwrap().0;
     log.tick();
     assert_eq!(log.jobs().usage("shop").of(ResourceKind::UniqueKeys).count, 0);
 }
@@ -208,7 +210,10 @@ fn at_the_share_a_schedule_can_stay_or_shrink_but_not_grow_or_backfill() {
     log.apply(set_schedule("shop", "s", "ab"));
     let admitted = ["a", "ab", "abc"].map(|payload| is_admitted(&log, &set_schedule("shop", "s", payload)));
     assert_eq!(admitted, [true, true, false]);
-    assert!(!is_admitted(&log, &change_schedule(ScheduleChange::Backfill { from_ms: 0, until_ms: 5000 })));
+    assert!(!is_admitted(
+        &log,
+        &change_schedule(ScheduleChange::Backfill { from_ms: LogTime::ZERO, until_ms: LogTime(5000) })
+    ));
 }
 
 #[test]
@@ -257,7 +262,7 @@ fn freeing_forgets_the_handlers_that_have_no_worker() {
     let mut log = with_share(None, Some(1));
     log.apply(register("shop", "w", "old"));
     log.apply(register("mail", "w", "other"));
-    log.wait(WORKER_TTL_MS).apply(register("shop", "w", "new"));
+    log.wait(WORKER_TTL_MS.0).apply(register("shop", "w", "new"));
     log.apply(Op::Free(Free { user: "shop".into(), terminates_jobs: false, from: FreeCursor::default() }));
     assert_eq!(Vec::from_iter(log.jobs().handlers()), ["new", "other"]);
     assert_eq!(log.jobs().usage("shop").of(ResourceKind::RegisteredHandlers).count, 1);

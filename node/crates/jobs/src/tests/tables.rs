@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use raftdeck_types::{LogTime, Millis};
+
 use super::*;
 use crate::{
     Changes, IdempotencyEntry, JobOptions, JobRecords, Meta, MissingRecent, Outcome, QueueCounts, RestoreError,
@@ -128,7 +130,7 @@ fn filled() -> (Machine, Tables) {
     let session = log.open_session();
     log.call(session, 1, Op::Cancel(Cancel { job: JobId(1) }));
     log.pause("mail", true).unwrap();
-    log.submit(NewJob { delay_ms: 9, payload: "in".into(), ..job() });
+    log.submit(NewJob { delay_ms: Millis(9), payload: "in".into(), ..job() });
     let mut tables = Tables::default();
     tables.write(&log.machine.take_changes());
     (log.machine, tables)
@@ -188,13 +190,13 @@ fn altered_tables_are_refused() {
     };
     let hash = |alter| assert!(matches!(refusal(alter), MachineError::Hash { .. }));
     hash(|tables| drop(tables.tables.remove("keys")));
-    hash(|tables| tables.alter::<IdempotencyEntry>("keys", |entry| entry.at_ms += 1));
+    hash(|tables| tables.alter::<IdempotencyEntry>("keys", |entry| entry.at_ms += Millis(1)));
     hash(|tables| drop(tables.tables.remove("sessions")));
-    hash(|tables| tables.alter::<SessionEntry>("sessions", |entry| entry.active_ms += 1));
+    hash(|tables| tables.alter::<SessionEntry>("sessions", |entry| entry.active_ms += Millis(1)));
     hash(|tables| tables.alter::<SessionEntry>("sessions", |entry| entry.last.as_mut().unwrap().seq += 1));
     hash(|tables| drop(tables.tables.remove("paused")));
     hash(|tables| drop(tables.tables.get_mut("paused").unwrap().insert(Key::Text("other".into()), Vec::new())));
-    hash(|tables| tables.meta.as_mut().unwrap().now_ms += 1);
+    hash(|tables| tables.meta.as_mut().unwrap().now += Millis(1));
     let cut = refusal(|tables| {
         tables.alter::<SessionEntry>("sessions", |entry| entry.last.as_mut().unwrap().reply.truncate(1));
     });
@@ -256,17 +258,17 @@ fn the_digest_covers_every_field() {
         |job| job.state = JobState::Available,
         |job| job.attempt += 1,
         |job| job.max_attempts += 1,
-        |job| job.run_at_ms += 1,
-        |job| job.submitted_at_ms += 1,
+        |job| job.run_at_ms += Millis(1),
+        |job| job.submitted_at_ms += Millis(1),
         |job| job.submit_index += 1,
-        |job| job.timeout_ms = Some(1),
+        |job| job.timeout_ms = Some(Millis(1)),
         |job| job.backoff = Backoff::Polynomial,
-        |job| job.lease.as_mut().unwrap().deadline_ms += 1,
+        |job| job.lease.as_mut().unwrap().deadline_ms += Millis(1),
         |job| job.cancel_requested = true,
         |job| job.end.result = Bytes::from_static(b"x"),
         |job| job.end.error = Some(String::new()),
         |job| job.end.settled = Some(SETTLED),
-        |job| job.end.finished_at_ms = Some(1),
+        |job| job.end.finished_at_ms = Some(LogTime(1)),
         |job| job.end.finish_seq = Some(1),
         |job| job.history[0].note.push('x'),
         |job| job.history_dropped += 1,

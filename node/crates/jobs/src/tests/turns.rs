@@ -1,5 +1,7 @@
 //! Queues take turns in round-robin claims, and when there is more work than fits into one step.
 
+use raftdeck_types::Millis;
+
 use super::*;
 
 fn claim_in_turn(log: &mut TestLog, queues: &[Name], max_jobs: u32) -> String {
@@ -27,8 +29,8 @@ fn round_robin_continues_from_claim_to_claim_and_skips_closed_queues() {
 #[test]
 fn a_burst_of_due_jobs_delays_no_other_queue_and_no_schedule() {
     let mut log = TestLog::with_bounds(steps_of_ten);
-    log.try_submit(vec![NewJob { delay_ms: 1, ..in_queue("burst") }; 100]).unwrap();
-    let other = log.submit(NewJob { delay_ms: 2, ..in_queue("mail") }).id;
+    log.try_submit(vec![NewJob { delay_ms: Millis(1), ..in_queue("burst") }; 100]).unwrap();
+    let other = log.submit(NewJob { delay_ms: Millis(2), ..in_queue("mail") }).id;
     log.schedule(every_5s(Overlap::Allow)).unwrap();
     assert_eq!(log.wait(5000).tick(), 11);
     assert_eq!(log.state(other), JobState::Available);

@@ -1,6 +1,8 @@
 //! Two machines with the newest log format apply the same random entries. One keeps everything in memory, while the
 //! other evicts everything and restarts.
 
+use raftdeck_types::{LogTime, Millis};
+
 use super::{shares::by, tables::Tables, *};
 
 const USERS: [&str; 2] = ["ann", "bob"];
@@ -16,7 +18,7 @@ fn draw(jobs: &Jobs, below: &mut impl FnMut(u64) -> u64) -> Op {
     let lease = jobs.live().find_map(|job| Some(Lease { job: job.id, token: job.lease.as_ref()?.token }));
     match (below(16), lease) {
         (0..3, _) if jobs.live_count() < 12 => {
-            let until = Until::Time { period_ms: 5000 };
+            let until = Until::Time { period_ms: Millis(5000) };
             let option = match below(6) {
                 0 => JobOption::Unique(Unique { key, until, if_exists: IfExists::Replace }),
                 1 => JobOption::After { job: JobId(jobs.next_id.0 - 1), if_failed: IfFailed::Run },
@@ -25,7 +27,7 @@ fn draw(jobs: &Jobs, below: &mut impl FnMut(u64) -> u64) -> Op {
             Op::Submit(Submit::with_options(vec![(NewJob { queue, ..keyed(&below(500).to_string()) }, vec![option])]))
         }
         (3, _) => {
-            let rate_per_key = (below(2) == 0).then_some(Rate { jobs: 1, period_ms: 1000 });
+            let rate_per_key = (below(2) == 0).then_some(Rate { jobs: 1, period_ms: Millis(1000) });
             let limits =
                 QueueLimits { running_per_key: Some(1 + below(3) as u32), rate_per_key, ..QueueLimits::default() };
             Op::SetLimits(SetLimits { queue, limits })
@@ -33,13 +35,13 @@ fn draw(jobs: &Jobs, below: &mut impl FnMut(u64) -> u64) -> Op {
         (4, _) => Op::PauseQueue(PauseQueue { queue, paused: below(4) == 0 }),
         (5..7, _) => Op::Tick,
         (7..11, Some(Lease { job, token })) => Op::Fail(Failures {
-            failures: vec![Failure { job, token, error: text, retry_after_ms: Some(1), non_retryable: false }],
+            failures: vec![Failure { job, token, error: text, retry_after_ms: Some(Millis(1)), non_retryable: false }],
         }),
         (11..14, Some(lease)) => {
             let log = (0..below(12)).map(|line| format!("{line} {text}")).collect();
             Op::Report(Report { lease, progress: Box::new(Progress { log, ..Progress::default() }) })
         }
-        (14, Some(lease)) => Op::Release(Release { leases: vec![lease], delay_ms: 0 }),
+        (14, Some(lease)) => Op::Release(Release { leases: vec![lease], delay_ms: Millis::ZERO }),
         (15, Some(Lease { job, token })) => Op::Ack(Acks { acks: vec![Ack::new(job, token, text.into())] }),
         _ => Op::Claim(Claim { round_robin: below(2) == 0, ..claim_of(&[], &["h".into()]) }),
     }
@@ -125,7 +127,7 @@ fn evicted_events_change_nothing_that_operations_read() {
             // A long run of only a few kinds pushes the last event of every other kind out of the history.
             let what = if (80..160).contains(&index) { kinds[3 + random % 3] } else { kinds[random % kinds.len()] };
             for job in [&mut whole, &mut cold] {
-                job.note(raftdeck_state_machine::At { index, now_ms: index }, what, "w");
+                job.note(raftdeck_state_machine::At { index, now: LogTime(index) }, what, "w");
                 job.make_long_notes_evictable();
             }
             if (random >> 8).is_multiple_of(5) {

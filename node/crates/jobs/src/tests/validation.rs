@@ -1,5 +1,7 @@
 //! Limits of requests and their messages, and the encoding of log entries.
 
+use raftdeck_types::{Millis, Stamp};
+
 use super::*;
 use crate::DecodeError;
 
@@ -10,10 +12,10 @@ fn operations_on_leases_have_limits() {
         Op::Claim(Claim { worker: "w".into(), queues: vec![], handlers, max_jobs, lease_ms, round_robin: false })
             .validate()
     };
-    assert_eq!(claim(&["h"], 1, 30_000), Ok(()));
-    assert_eq!(message(claim(&[], 1, 30_000)), "list of handlers is empty, at least one is needed");
-    assert_eq!(message(claim(&["h"], 0, 30_000)), "number of jobs to claim is 0, the limits are 1 to 1000");
-    assert_eq!(message(claim(&["h"], 1, 999)), "lease is 999 ms, the limits are 1000 to 86400000");
+    assert_eq!(claim(&["h"], 1, Millis(30_000)), Ok(()));
+    assert_eq!(message(claim(&[], 1, Millis(30_000))), "list of handlers is empty, at least one is needed");
+    assert_eq!(message(claim(&["h"], 0, Millis(30_000))), "number of jobs to claim is 0, the limits are 1 to 1000");
+    assert_eq!(message(claim(&["h"], 1, Millis(999))), "lease is 999 ms, the limits are 1000 to 86400000");
     let (job, token) = (JobId(1), LeaseToken(1));
     let ack = Ack::new(job, token, vec![0; RESULT_BYTES_MAX + 1].into());
     assert_eq!(message(Op::Ack(Acks { acks: vec![ack] }).validate()), "result is 65537 bytes, the limit is 65536");
@@ -23,7 +25,7 @@ fn operations_on_leases_have_limits() {
         "error is 4097 bytes, the limit is 4096"
     );
     let leases = vec![Lease { job, token }; 1001];
-    let heartbeat = Op::Heartbeat(Heartbeat { leases, lease_ms: 30_000 });
+    let heartbeat = Op::Heartbeat(Heartbeat { leases, lease_ms: Millis(30_000) });
     assert_eq!(message(heartbeat.validate()), "heartbeat is 1001 leases, the limit is 1000");
     let pause = |queue: &str| Op::PauseQueue(PauseQueue { queue: queue.into(), paused: true }).validate();
     assert_eq!(pause("mail"), Ok(()));
@@ -40,17 +42,17 @@ fn a_decoded_command_equals_the_encoded_one() {
             queues: vec!["q".into()],
             handlers: vec![],
             max_jobs: 3,
-            lease_ms: 4,
+            lease_ms: Millis(4),
             round_robin: false,
         }),
-        Op::Heartbeat(Heartbeat { leases: vec![Lease { job: job_id, token }], lease_ms: 5 }),
+        Op::Heartbeat(Heartbeat { leases: vec![Lease { job: job_id, token }], lease_ms: Millis(5) }),
         Op::Ack(Acks { acks: vec![Ack::new(job_id, token, Bytes::from_static(b"out"))] }),
         Op::Fail(Failures {
             failures: vec![Failure {
                 job: job_id,
                 token,
                 error: "boom".into(),
-                retry_after_ms: Some(1),
+                retry_after_ms: Some(Millis(1)),
                 non_retryable: true,
             }],
         }),
@@ -62,12 +64,12 @@ fn a_decoded_command_equals_the_encoded_one() {
     ];
     for op in &ops {
         for session in [None, Some(SessionCall { session: SessionId(300), seq: u64::MAX })] {
-            let command = Command::of(u64::MAX, op.clone(), session);
+            let command = Command::of(Stamp::MAX, op.clone(), session);
             assert_eq!(Command::decode(&command.encode()), Ok(command));
         }
     }
     let calls = ops.map(|op| Call::of(op).in_session(Some(SessionCall { session: SessionId(300), seq: 7 }))).to_vec();
-    let together = Command { stamp_ms: 5, elapsed_ms: None, calls };
+    let together = Command { stamp_ms: Stamp(5), elapsed_ms: None, calls };
     assert_eq!(Command::decode(&together.encode()), Ok(together));
 }
 
@@ -75,22 +77,22 @@ fn a_decoded_command_equals_the_encoded_one() {
 #[test]
 fn the_log_format_has_not_changed() {
     let cancel = Op::Cancel(Cancel { job: JobId(7) });
-    assert_eq!(Command::of(300, cancel.clone(), None).encode().as_ref(), [1, 0xac, 2, 5, 7]);
+    assert_eq!(Command::of(Stamp(300), cancel.clone(), None).encode().as_ref(), [1, 0xac, 2, 5, 7]);
     let session = Some(SessionCall { session: SessionId(4), seq: 3 });
-    assert_eq!(Command::of(300, cancel.clone(), session).encode().as_ref(), [2, 0xac, 2, 5, 7, 4, 3]);
+    assert_eq!(Command::of(Stamp(300), cancel.clone(), session).encode().as_ref(), [2, 0xac, 2, 5, 7, 4, 3]);
     let calls = vec![Call::of(cancel.clone()).in_session(session), Call::of(cancel)];
     assert_eq!(
-        Command { stamp_ms: 300, elapsed_ms: None, calls }.encode().as_ref(),
+        Command { stamp_ms: Stamp(300), elapsed_ms: None, calls }.encode().as_ref(),
         [3, 0xac, 2, 2, 5, 7, 1, 4, 3, 5, 7, 0]
     );
     let ack = Ack::new(JobId(7), LeaseToken(9), Bytes::from_static(b"ok"));
-    let ack = Command::of(1, Op::Ack(Acks { acks: vec![ack] }), None);
+    let ack = Command::of(Stamp(1), Op::Ack(Acks { acks: vec![ack] }), None);
     assert_eq!(ack.encode().as_ref(), [1, 1, 3, 1, 7, 9, 2, b'o', b'k']);
-    let retry = Command::of(1, Op::Retry(Retry::of(JobId(7))), None);
+    let retry = Command::of(Stamp(1), Op::Retry(Retry::of(JobId(7))), None);
     assert_eq!(retry.encode().as_ref(), [1, 1, 8, 7]);
-    let pause = Command::of(1, Op::PauseQueue(PauseQueue { queue: "q".into(), paused: true }), None);
+    let pause = Command::of(Stamp(1), Op::PauseQueue(PauseQueue { queue: "q".into(), paused: true }), None);
     assert_eq!(pause.encode().as_ref(), [1, 1, 9, 1, b'q', 1]);
-    let delete = Command::of(1, Op::Delete(Delete { jobs: vec![JobId(7)] }), None);
+    let delete = Command::of(Stamp(1), Op::Delete(Delete { jobs: vec![JobId(7)] }), None);
     assert_eq!(delete.encode().as_ref(), [1, 1, 15, 1, 7]);
 }
 
@@ -125,29 +127,29 @@ fn a_claim_never_follows_a_failure_in_the_same_entry() {
         queues: vec![],
         handlers: vec!["h".into()],
         max_jobs: 1,
-        lease_ms: 1,
+        lease_ms: Millis(1),
         round_robin: false,
     });
     let failure = Failure {
         job: JobId(1),
         token: LeaseToken(1),
         error: "boom".into(),
-        retry_after_ms: Some(0),
+        retry_after_ms: Some(Millis::ZERO),
         non_retryable: false,
     };
     let fail = Op::Fail(Failures { failures: vec![failure] });
     let submit = Op::Submit(Submit::of(vec![job()]));
-    let mut command = Command::of(1, submit.clone(), None);
+    let mut command = Command::of(Stamp(1), submit.clone(), None);
     for op in [&claim, &claim, &fail, &submit] {
         assert!(command.can_append(op), "{op:?}");
         command.calls.push(Call::of(op.clone()));
     }
     assert!(!command.can_append(&claim), "after a fail");
-    let release = Op::Release(Release { leases: vec![], delay_ms: 0 });
-    assert!(!Command::of(1, release, None).can_append(&claim), "after a release");
+    let release = Op::Release(Release { leases: vec![], delay_ms: Millis::ZERO });
+    assert!(!Command::of(Stamp(1), release, None).can_append(&claim), "after a release");
     for alone in [Op::Tick, Op::OPEN_SESSION] {
         assert!(!command.can_append(&alone), "{alone:?} joins others");
-        let command = Command::of(1, alone, None);
+        let command = Command::of(Stamp(1), alone, None);
         assert!(
             [&claim, &fail, &submit, &Op::Tick].iter().all(|op| !command.can_append(op)),
             "others join {command:?}"

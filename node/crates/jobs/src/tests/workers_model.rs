@@ -23,7 +23,7 @@ impl Model {
     pub(super) fn register(&mut self, new: &Register) -> bool {
         let quiet = self.workers.iter().any(|(old, quiet, _)| old.worker == new.worker && *quiet && !old.stopping);
         self.workers.retain(|(old, _, _)| old.worker != new.worker);
-        self.workers.push((new.clone(), quiet, self.now_ms + WORKER_TTL_MS));
+        self.workers.push((new.clone(), quiet, self.now_ms + WORKER_TTL_MS.0));
         quiet
     }
 

@@ -1,5 +1,7 @@
 //! Behaviour since log format 4: outages, large actions, tie-breaking in sorts, and the precedence of errors.
 
+use raftdeck_types::Millis;
+
 use super::*;
 use crate::{Action, Delete, Done, LeaseId, Outline, Put, Refusal, Sender, SortBy, Txn};
 
@@ -23,7 +25,7 @@ fn outage(store: &mut Store, ms: u64, leaders: usize) {
     store.now_ms += ms;
     (0..leaders).for_each(|_| store.keys.leader_changed());
     store.restart();
-    store.apply(&Op::Outage { ms }.sent_by(&Sender::Node));
+    store.apply(&Op::Outage { ms: Millis(ms) }.sent_by(&Sender::Node));
 }
 
 /// Checks that the lease ends after exactly this time.

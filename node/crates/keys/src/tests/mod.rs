@@ -14,6 +14,7 @@ use std::{borrow::Cow, ops::ControlFlow};
 
 use bytes::Bytes;
 use raftdeck_state_machine::{At, Key, LogFormat, TableChanges, decode_record};
+use raftdeck_types::LogTime;
 
 use crate::{Action, CHANGE_TABLE, KeyValue, Keys, Op, Outcome, Range, Reply, Scan, Span, VALUE_TABLE};
 
@@ -42,7 +43,7 @@ impl Store {
 
     fn at(&mut self) -> At {
         self.index += 1;
-        At { index: self.index, now_ms: self.now_ms }
+        At { index: self.index, now: LogTime(self.now_ms) }
     }
 
     fn apply(&mut self, op: &Op) -> Reply {
@@ -136,7 +137,7 @@ impl Store {
     /// Lets time pass, with a tick whenever one is due.
     fn wait(&mut self, ms: u64) {
         self.now_ms += ms;
-        while self.keys.next_due_ms().is_some_and(|due_ms| due_ms <= self.now_ms) {
+        while self.keys.next_due_ms().is_some_and(|due_ms| due_ms <= LogTime(self.now_ms)) {
             let at = self.at();
             self.keys.tick(at);
         }

@@ -6,6 +6,7 @@ mod properties;
 use model::{Cluster, DEAD_AFTER};
 use raftdeck_placement::{Refusal, State, Zone};
 use raftdeck_raft::NodeId;
+use raftdeck_types::Millis;
 
 /// The nodes from which replicas are moving.
 fn sources(cluster: &Cluster) -> Vec<u64> {
@@ -65,7 +66,7 @@ fn urgent_moves_get_a_busy_target_first() {
     for (dead, expected) in [(Some(3), [3, 3]), (None, [2, 2])] {
         // Three nodes share a zone, so their replicas can only move to the new node in it.
         let mut cluster = Cluster::new(&[0, 0, 0, 1, 2], 18, 3);
-        cluster.observed.silent_ms.extend(dead.map(|node| (NodeId(node), DEAD_AFTER)));
+        cluster.observed.silent_ms.extend(dead.map(|node| (NodeId(node), Millis(DEAD_AFTER))));
         cluster.drain(2);
         if dead.is_some() {
             cluster.drain(1);

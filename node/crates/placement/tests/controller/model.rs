@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use raftdeck_placement::{Group, Move, Observed, Order, Refusal, Report, State, Table, Zone, plan};
 use raftdeck_raft::{GroupId, NodeId, Term};
+use raftdeck_types::Millis;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// In steps, which take a millisecond each.
@@ -56,15 +57,15 @@ impl Cluster {
         let (old_term, old_view) = (self.term, self.observed.clone());
         self.term = self.term.next();
         self.observed.reports.clear();
-        self.observed.silent_ms.values_mut().for_each(|ms| *ms = 0);
+        self.observed.silent_ms.values_mut().for_each(|ms| *ms = Millis::ZERO);
         self.step();
-        if let Some(order) = plan(&self.table, &old_view, old_term, 0) {
+        if let Some(order) = plan(&self.table, &old_view, old_term, Millis::ZERO) {
             assert_eq!(self.table.apply(order), Err(Refusal::Deposed { order: old_term, table: self.term }));
         }
     }
 
     pub(crate) fn plan(&self) -> Option<Order> {
-        plan(&self.table, &self.observed, self.term, DEAD_AFTER)
+        plan(&self.table, &self.observed, self.term, Millis(DEAD_AFTER))
     }
 
     /// Runs the controller and then the groups. Returns whether there was an order.
@@ -73,7 +74,7 @@ impl Cluster {
         let has_ordered = self.plan().map(|order| self.table.apply(order).unwrap()).is_some();
         self.check(&before);
         let silent = &mut self.observed.silent_ms;
-        silent.values_mut().for_each(|ms| *ms += 1);
+        silent.values_mut().for_each(|ms| *ms += Millis(1));
         let mut is_on_time = || {
             self.seed = xxh3_64(&self.seed.to_le_bytes());
             !self.seed.is_multiple_of(3)
@@ -129,7 +130,8 @@ impl Cluster {
         for _ in 0..1000 {
             let silent = &self.observed.silent_ms;
             let is_moving = |(id, group): (_, &Group)| group.moving.is_some() && self.has_quorum(id);
-            let is_waiting = silent.values().any(|ms| *ms < DEAD_AFTER) || self.table.groups().iter().any(is_moving);
+            let is_waiting =
+                silent.values().any(|ms| *ms < Millis(DEAD_AFTER)) || self.table.groups().iter().any(is_moving);
             if !self.step() && !is_waiting {
                 return std::mem::take(&mut self.moves);
             }
@@ -167,6 +169,6 @@ impl Cluster {
     }
 }
 
-fn has_quorum(voters: &BTreeSet<NodeId>, silent: &BTreeMap<NodeId, u64>) -> bool {
+fn has_quorum(voters: &BTreeSet<NodeId>, silent: &BTreeMap<NodeId, Millis>) -> bool {
     2 * voters.iter().filter(|node| !silent.contains_key(node)).count() > voters.len()
 }

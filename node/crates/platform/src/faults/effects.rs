@@ -10,6 +10,7 @@ use raftdeck_shared::{
     faults,
     wire::{FaultEffect, FaultEnd, fault_spec::Fault},
 };
+use raftdeck_types::LogTime;
 use tokio::{sync::watch, time::Instant};
 
 use super::{Active, Delivery, Faults, Party};
@@ -187,13 +188,13 @@ impl Faults {
     }
 
     /// Returns the wall-clock time to compare with peers' clocks, offset by any clock fault.
-    pub fn clock(&self, wall_ms: u64) -> u64 {
+    pub fn clock(&self, unix_ms: LogTime) -> LogTime {
         let skewed = self.find_active(|_, active| {
             let Fault::Clock(clock) = active.fault else { return None };
             active.measured.readings += 1;
-            Some(wall_ms.saturating_add_signed(clock.offset_ms))
+            Some(LogTime(unix_ms.0.saturating_add_signed(clock.offset_ms)))
         });
-        skewed.unwrap_or(wall_ms)
+        skewed.unwrap_or(unix_ms)
     }
 
     /// Returns whether a fault forces the election timeout to expire now. If so, this also ends the fault.

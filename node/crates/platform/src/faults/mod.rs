@@ -211,7 +211,7 @@ impl Faults {
             None => {
                 state.last_id += 1;
                 let id = state.last_id;
-                let random = Random::new(wall_ms() ^ (state.last_id << 48));
+                let random = Random::new(wall_ms().0 ^ (state.last_id << 48));
                 let measured = FaultEffect::default();
                 state.active.insert(
                     id,

@@ -5,6 +5,7 @@ use raftdeck_shared::{
         HealFaultsRequest, InjectFaultRequest, LinkFault, OneWayCutFault, PauseFault,
     },
 };
+use raftdeck_types::LogTime;
 
 use super::*;
 
@@ -255,12 +256,12 @@ async fn a_pause_is_measured_from_its_first_effect_to_its_end() {
 #[tokio::test(start_paused = true)]
 async fn the_clock_is_off_by_the_offset_of_the_fault() {
     let faults = faults(true);
-    assert_eq!(faults.clock(1_000), 1_000);
+    assert_eq!(faults.clock(LogTime(1_000)), LogTime(1_000));
     inject(&faults, Fault::Clock(ClockFault { offset_ms: -2_000 }));
-    assert_eq!(faults.clock(5_000), 3_000);
-    assert_eq!(faults.clock(1_000), 0, "the clock does not go below 0");
+    assert_eq!(faults.clock(LogTime(5_000)), LogTime(3_000));
+    assert_eq!(faults.clock(LogTime(1_000)), LogTime::ZERO, "the clock does not go below 0");
     inject(&faults, Fault::Clock(ClockFault { offset_ms: 60_000 }));
-    assert_eq!(faults.clock(1_000), 61_000);
+    assert_eq!(faults.clock(LogTime(1_000)), LogTime(61_000));
 }
 
 #[tokio::test(start_paused = true)]

@@ -19,6 +19,7 @@ use raftdeck_shared::{
     describe::describe,
     wire::{self, observation::What},
 };
+use raftdeck_types::{Millis, WallTime};
 use tokio::sync::watch;
 use tracing::warn;
 
@@ -33,13 +34,13 @@ const WARN_EVERY: Duration = Duration::from_secs(1);
 const REPEAT_EVERY: Duration = Duration::from_secs(60);
 
 /// We ignore timestamps further ahead than this. Adopting one would skew our own until our clock caught up with it.
-const AHEAD_MAX_MS: u64 = 60_000;
+const AHEAD_MAX_MS: Millis = Millis(60_000);
 
 /// A hybrid logical timestamp.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Moment {
     /// Unix milliseconds. Never decreases.
-    pub at_ms: u64,
+    pub at_ms: WallTime,
     /// Orders timestamps within the same millisecond.
     pub logical: u32,
 }
@@ -98,7 +99,7 @@ pub trait Listener: std::fmt::Debug + Send + Sync {
 impl Ring {
     /// Advances the hybrid clock and returns it. If the wall clock is not ahead of it, only the logical counter
     /// advances.
-    fn now(&mut self, wall_ms: u64) -> Moment {
+    fn now(&mut self, wall_ms: WallTime) -> Moment {
         self.clock = if wall_ms > self.clock.at_ms {
             Moment { at_ms: wall_ms, logical: 0 }
         } else {
@@ -165,7 +166,7 @@ impl Observer {
 
     /// Advances the clock to a received message's timestamp, so that later observations sort after the message.
     pub fn merge(&self, sent: Moment) {
-        if sent.at_ms > wall_ms().saturating_add(AHEAD_MAX_MS) {
+        if sent.at_ms > wall_ms() + AHEAD_MAX_MS {
             return;
         }
         let mut ring = self.ring.lock().expect("no holder panics");
@@ -257,7 +258,7 @@ impl Observer {
         };
         let boot_id = self.boot_id.clone();
         let node = self.node.0;
-        wire::Observation { seq, boot_id, node, at_ms: at.at_ms, logical: at.logical, ..observation }
+        wire::Observation { seq, boot_id, node, at_ms: at.at_ms.0, logical: at.logical, ..observation }
     }
 }
 
@@ -285,18 +286,18 @@ mod tests {
     fn hybrid_time_never_falls_and_never_precedes_a_cause() {
         let observer = Observer::new(NodeId(1));
         record(&observer, 3);
-        let ahead = Moment { at_ms: wall_ms() + 60_000, logical: 7 };
+        let ahead = Moment { at_ms: wall_ms() + Millis(60_000), logical: 7 };
         observer.merge(ahead);
         record(&observer, 3);
         let all = observer.page(1, 10).observations;
-        let times: Vec<Moment> = all.iter().map(|o| Moment { at_ms: o.at_ms, logical: o.logical }).collect();
+        let times: Vec<Moment> = all.iter().map(|o| Moment { at_ms: WallTime(o.at_ms), logical: o.logical }).collect();
         assert!(times.is_sorted() && times[2] < ahead && times[3] > ahead, "{times:?}");
     }
 
     #[test]
     fn a_peer_whose_clock_is_wrong_does_not_change_the_times_of_this_node() {
         let observer = Observer::new(NodeId(1));
-        observer.merge(Moment { at_ms: u64::MAX, logical: 0 });
+        observer.merge(Moment { at_ms: WallTime::MAX, logical: 0 });
         observer.merge(Moment { at_ms: wall_ms() + 2 * AHEAD_MAX_MS, logical: 0 });
         assert!(observer.now().at_ms <= wall_ms());
     }

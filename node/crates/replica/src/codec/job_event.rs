@@ -32,7 +32,7 @@ pub(super) fn to_wire(event: JobEvent) -> Event {
             Event::Purged(JobsPurged {
                 queue: queue.map(String::from).unwrap_or_default(),
                 state: state.map_or(0, |state| state.number().into()),
-                before_ms,
+                before_ms: before_ms.0,
             })
         }
         JobEvent::Deleted { jobs } => Event::Deleted(span(jobs)),

@@ -75,6 +75,7 @@ fn deleted(done: &Done) -> i64 {
 mod tests {
     use raftdeck_jobs::PauseQueue;
     use raftdeck_state_machine::{SessionCall, SessionId};
+    use raftdeck_types::Stamp;
     use raftdeck_users::audit::{Note, Trail};
 
     use super::*;
@@ -83,12 +84,12 @@ mod tests {
     #[test]
     fn a_call_that_is_sent_again_from_another_address_has_one_entry() {
         let mut machine = Machine::new();
-        machine.apply(1, &Command::of(1, raftdeck_jobs::Op::OPEN_SESSION, None));
+        machine.apply(1, &Command::of(Stamp(1), raftdeck_jobs::Op::OPEN_SESSION, None));
         for (address, seq) in [(1, 1), (2, 1), (3, 2)] {
             let note = Note { trail: Trail::Routine, request: vec![address], records_refusal: true };
             let op = raftdeck_jobs::Op::PauseQueue(PauseQueue { queue: "q".into(), paused: true }).into();
             let call = Some(SessionCall { session: SessionId(1), seq });
-            let command = Command::of_call(1, Call { op, session: call, user: None, audit: Some(note.into()) });
+            let command = Command::of_call(Stamp(1), Call { op, session: call, user: None, audit: Some(note.into()) });
             let applied = machine.apply(machine.applied() + 1, &Command::decode(&command.encode()).unwrap());
             assert!(matches!(applied.answers[0].reply, Reply::Jobs(raftdeck_jobs::Reply::QueuePaused(Ok(_)))));
         }

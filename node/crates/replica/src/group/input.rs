@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use raftdeck_raft::{Chunk, Envelope, Index, Membership, NodeId, SnapshotId, SnapshotMeta, WriteSeq};
 use raftdeck_shared::wire::DiskSpace;
+use raftdeck_types::LogTime;
 use raftdeck_users::audit::Note;
 
 use super::{Call, Machine};
@@ -22,7 +23,7 @@ pub enum Input {
     /// The host slept through this many ticks. They only advance timers. An [`Input::Tick`] follows to do what is due.
     SkippedTicks(u64),
     /// A wall clock reading in unix milliseconds, from this node or from a peer that sent a message.
-    Clock(NodeId, u64),
+    Clock(NodeId, LogTime),
     /// The disk space of this node or of a peer that sent a message. `None` if the space is not low.
     DiskSpace(NodeId, Option<DiskSpace>),
     Message(Envelope),

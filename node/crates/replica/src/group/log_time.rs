@@ -24,26 +24,27 @@ use std::{cmp::Reverse, collections::BTreeMap};
 
 use raftdeck_raft::{Membership, NodeId, Raft, RoleKind, Term};
 use raftdeck_state_machine::Command;
+use raftdeck_types::{LogTime, Millis, ReplicaTime, Stamp};
 
 /// A clock that differs by this much is off. Synchronised clocks differ by milliseconds, and a busy machine delays a
 /// reading by tenths of a second. The shortest lease is 1 s.
-const SKEW_MAX_MS: u64 = 2_000;
+const SKEW_MAX_MS: Millis = Millis(2_000);
 
 /// How long a leader's clock must be off before the leader acts. If all clocks are set back, one reading may arrive a
 /// second after the others.
-const LEADER_WAITS_MS: u64 = 1_500;
+const LEADER_WAITS_MS: Millis = Millis(1_500);
 
 /// The same for a follower. It is longer so that the leader hands over first if the leader's clock is the wrong one.
-const FOLLOWER_WAITS_MS: u64 = 4_000;
+const FOLLOWER_WAITS_MS: Millis = Millis(4_000);
 
 /// Pause between two attempts to hand over. Nothing can be proposed during an attempt.
-const HAND_OVER_EVERY_MS: u64 = 10_000;
+const HAND_OVER_EVERY_MS: Millis = Millis(10_000);
 
 /// How long the majority's clocks must be behind before log time goes back. A delayed reading looks just the same.
-const REWIND_WAITS_MS: u64 = 1_500;
+const REWIND_WAITS_MS: Millis = Millis(1_500);
 
 /// The same if the leader's own clock, whose readings are never delayed, is not behind.
-const DOUBTFUL_REWIND_WAITS_MS: u64 = 10_000;
+const DOUBTFUL_REWIND_WAITS_MS: Millis = Millis(10_000);
 
 /// An estimate of a node's wall clock. A delayed reading is always too low, so we use the highest reading of the last
 /// one to two [`WallClock::PERIOD_MS`]. A reading that is [`SKEW_MAX_MS`] lower takes effect immediately, because the
@@ -55,24 +56,24 @@ struct WallClock {
     /// runs normally, so readings from different moments can be compared.
     current: i64,
     previous: i64,
-    since_ms: u64,
+    since_ms: ReplicaTime,
     /// The ticks since the last reading.
     silent_ticks: u64,
 }
 
 impl WallClock {
-    const PERIOD_MS: u64 = 1_000;
+    const PERIOD_MS: Millis = Millis(1_000);
 
-    fn new(started: i64, now_ms: u64) -> WallClock {
-        WallClock { current: started, previous: started, since_ms: now_ms, silent_ticks: 0 }
+    fn new(started: i64, now: ReplicaTime) -> WallClock {
+        WallClock { current: started, previous: started, since_ms: now, silent_ticks: 0 }
     }
 
     /// Adds a reading. Starts afresh if the clock was set back, and starts a new period if the current one is over.
-    fn record_reading(&mut self, started: i64, now_ms: u64) {
-        if started.saturating_add_unsigned(SKEW_MAX_MS) <= self.started() {
-            *self = WallClock::new(started, now_ms);
-        } else if now_ms - self.since_ms >= Self::PERIOD_MS {
-            *self = WallClock { previous: self.current, ..WallClock::new(started, now_ms) };
+    fn record_reading(&mut self, started: i64, now: ReplicaTime) {
+        if started.saturating_add_unsigned(SKEW_MAX_MS.0) <= self.started() {
+            *self = WallClock::new(started, now);
+        } else if now - self.since_ms >= Self::PERIOD_MS {
+            *self = WallClock { previous: self.current, ..WallClock::new(started, now) };
         } else {
             self.current = self.current.max(started);
             self.silent_ticks = 0;
@@ -87,31 +88,31 @@ impl WallClock {
 
 /// The stamp that an entry would have got at `at_ms`.
 #[derive(Clone, Copy, Debug)]
-struct Stamp {
-    stamp_ms: u64,
-    at_ms: u64,
+struct Anchor {
+    stamp_ms: Stamp,
+    at_ms: ReplicaTime,
 }
 
-/// A replica's log time, and the clocks that it is derived from. `now_ms` is always the time since the replica started.
+/// A replica's log time, and the clocks that it is derived from.
 #[derive(Clone, Debug)]
-pub(super) struct LogTime {
+pub(super) struct LogClock {
     /// The stamp from which this node continues if it leads.
-    last: Stamp,
+    last: Anchor,
     /// The state machine's stamp, and when it got that.
-    applied: Stamp,
+    applied: Anchor,
     /// The state machine's stamp offset.
-    offset_ms: u64,
+    offset_ms: Millis,
     /// Since when this leader's log time has been ahead of the majority's clocks.
-    ahead_since_ms: Option<u64>,
-    /// The last command in the log was stamped at this value of `now_ms`, or earlier.
-    command_at_ms: u64,
+    ahead_since_ms: Option<ReplicaTime>,
+    /// The last command in the log was stamped at this value of `now`, or earlier.
+    command_at_ms: ReplicaTime,
     /// The term and the stamp of the last command that this node proposed.
-    proposed: Option<(Term, u64)>,
+    proposed: Option<(Term, Stamp)>,
     clocks: BTreeMap<NodeId, WallClock>,
     /// By how much this node's clock is ahead; 0 if it is not off.
     off_by_ms: i64,
-    off_since_ms: Option<u64>,
-    hand_over_after_ms: u64,
+    off_since_ms: Option<ReplicaTime>,
+    hand_over_after_ms: ReplicaTime,
     /// True if, since its clock went wrong, this node has already handed over leadership without a majority agreeing on
     /// the time.
     has_handed_over_unconfirmed: bool,
@@ -119,21 +120,21 @@ pub(super) struct LogTime {
     election_ticks_max: u64,
 }
 
-impl LogTime {
+impl LogClock {
     /// Creates the log time of a replica that starts now. The stamp and its offset are those of its state machine.
-    pub(super) fn new(stamp_ms: u64, offset_ms: u64, election_ticks_max: u32) -> LogTime {
-        let applied = Stamp { stamp_ms, at_ms: 0 };
-        LogTime {
+    pub(super) fn new(stamp_ms: Stamp, offset_ms: Millis, election_ticks_max: u32) -> LogClock {
+        let applied = Anchor { stamp_ms, at_ms: ReplicaTime::ZERO };
+        LogClock {
             last: applied,
             applied,
             offset_ms,
             ahead_since_ms: None,
-            command_at_ms: 0,
+            command_at_ms: ReplicaTime::ZERO,
             proposed: None,
             clocks: BTreeMap::new(),
             off_by_ms: 0,
             off_since_ms: None,
-            hand_over_after_ms: 0,
+            hand_over_after_ms: ReplicaTime::ZERO,
             has_handed_over_unconfirmed: false,
             leaderless_ticks: 0,
             election_ticks_max: election_ticks_max.into(),
@@ -141,9 +142,9 @@ impl LogTime {
     }
 
     /// Records a reading of a node's wall clock.
-    pub(super) fn record_reading(&mut self, node: NodeId, unix_ms: u64, now_ms: u64) {
-        let started = unix_ms.cast_signed().saturating_sub(now_ms.cast_signed());
-        self.clocks.entry(node).or_insert(WallClock::new(started, now_ms)).record_reading(started, now_ms);
+    pub(super) fn record_reading(&mut self, node: NodeId, unix_ms: LogTime, now: ReplicaTime) {
+        let started = unix_ms.0.cast_signed().saturating_sub(now.0.cast_signed());
+        self.clocks.entry(node).or_insert(WallClock::new(started, now)).record_reading(started, now);
     }
 
     /// Counts ticks, and forgets the clocks of nodes that have been silent for an election timeout.
@@ -162,14 +163,14 @@ impl LogTime {
     }
 
     /// Records that another node's commands may have entered the log.
-    pub(super) fn received(&mut self, now_ms: u64) {
-        self.command_at_ms = now_ms;
+    pub(super) fn received(&mut self, now: ReplicaTime) {
+        self.command_at_ms = now;
     }
 
     /// Records that this leader appended commands. `stamp_ms` is the stamp of the last one.
-    pub(super) fn proposed(&mut self, term: Term, stamp_ms: u64, now_ms: u64) {
+    pub(super) fn proposed(&mut self, term: Term, stamp_ms: Stamp, now: ReplicaTime) {
         self.proposed = Some((term, stamp_ms));
-        self.command_at_ms = now_ms;
+        self.command_at_ms = now;
     }
 
     /// Sets `elapsed_ms` on each command whose stamp may have advanced by more than the time that really passed since
@@ -178,16 +179,16 @@ impl LogTime {
         &self,
         commands: impl Iterator<Item = &'a mut Command<O>>,
         term: Option<Term>,
-        now_ms: u64,
+        now: ReplicaTime,
     ) {
         let mut before_ms =
             self.proposed.filter(|(proposed_in, _)| Some(*proposed_in) == term).map(|(_, stamp_ms)| stamp_ms);
-        let mut elapsed_ms = now_ms - self.command_at_ms;
+        let mut elapsed_ms = now - self.command_at_ms;
         for command in commands {
             let is_step = before_ms.is_none_or(|before_ms| command.stamp_ms > before_ms + elapsed_ms);
             command.elapsed_ms = is_step.then_some(elapsed_ms);
             before_ms = Some(command.stamp_ms);
-            elapsed_ms = 0;
+            elapsed_ms = Millis::ZERO;
         }
     }
 
@@ -200,7 +201,7 @@ impl LogTime {
         if membership.voters.is_empty() { None } else { membership.majority_value(|voter| self.clock_of(voter)) }
     }
 
-    /// Like [`LogTime::majority_time`], but only if a majority of the clocks agrees with that time.
+    /// Like [`LogClock::majority_time`], but only if a majority of the clocks agrees with that time.
     fn agreed_time(&self, membership: &Membership) -> Option<i64> {
         self.majority_time(membership)
             .filter(|reference| membership.majority_of(|voter| self.is_clock_near(voter, *reference)))
@@ -208,58 +209,58 @@ impl LogTime {
 
     /// Returns whether a node's clock is within [`SKEW_MAX_MS`] of the time `reference`.
     fn is_clock_near(&self, node: NodeId, reference: i64) -> bool {
-        self.clock_of(node).is_some_and(|clock| clock.abs_diff(reference) < SKEW_MAX_MS)
+        self.clock_of(node).is_some_and(|clock| clock.abs_diff(reference) < SKEW_MAX_MS.0)
     }
 
-    /// Estimates the current stamp, assuming that no clock was adjusted since the last [`LogTime::now`].
-    pub(super) fn estimate(&self, now_ms: u64) -> u64 {
-        self.last.stamp_ms + (now_ms - self.last.at_ms)
+    /// Estimates the current stamp, assuming that no clock was adjusted since the last [`LogClock::now`].
+    pub(super) fn estimate(&self, now: ReplicaTime) -> Stamp {
+        self.last.stamp_ms + (now - self.last.at_ms)
     }
 
     /// Returns the stamp for the time that a clock shows now. `started` is as in [`WallClock::started`].
-    fn stamp_of(&self, started: i64, now_ms: u64) -> u64 {
-        now_ms.saturating_add_signed(started).saturating_add(self.offset_ms)
+    fn stamp_of(&self, started: i64, now: ReplicaTime) -> Stamp {
+        LogTime(now.0.saturating_add_signed(started)).to_stamp(self.offset_ms)
     }
 
     /// Advances and returns the stamp for a leader's entries.
-    pub(super) fn now(&mut self, membership: &Membership, now_ms: u64) -> u64 {
+    pub(super) fn now(&mut self, membership: &Membership, now: ReplicaTime) -> Stamp {
         // Follow the majority's clocks (`right`), or wait for them. If they are too far behind for that, or too few are
         // known, advance with our monotonic clock.
-        let monotonic = self.estimate(now_ms);
-        let stamp_ms = match self.majority_time(membership).map(|started| self.stamp_of(started, now_ms)) {
-            Some(right) if monotonic.saturating_sub(right) < SKEW_MAX_MS => right.max(self.last.stamp_ms),
+        let monotonic = self.estimate(now);
+        let stamp_ms = match self.majority_time(membership).map(|started| self.stamp_of(started, now)) {
+            Some(right) if monotonic - right < SKEW_MAX_MS => right.max(self.last.stamp_ms),
             Some(_) | None => monotonic,
         };
-        self.last = Stamp { stamp_ms, at_ms: now_ms };
+        self.last = Anchor { stamp_ms, at_ms: now };
         stamp_ms
     }
 
     /// Returns by how much log time is ahead of a majority of the voters' clocks. An unknown clock may be right, so it
     /// does not count as behind.
-    fn ahead_of_majority_ms(&self, membership: &Membership, now_ms: u64) -> u64 {
+    fn ahead_of_majority_ms(&self, membership: &Membership, now: ReplicaTime) -> Millis {
         if membership.voters.is_empty() {
-            return 0;
+            return Millis::ZERO;
         }
         let latest = membership.majority_value(|voter| self.clock_of(voter).map(Reverse));
-        latest.map_or(0, |Reverse(started)| self.ahead_of_ms(started, now_ms))
+        latest.map_or(Millis::ZERO, |Reverse(started)| self.ahead_of_ms(started, now))
     }
 
-    fn ahead_of_ms(&self, started: i64, now_ms: u64) -> u64 {
-        self.estimate(now_ms).saturating_sub(self.stamp_of(started, now_ms))
+    fn ahead_of_ms(&self, started: i64, now: ReplicaTime) -> Millis {
+        self.estimate(now) - self.stamp_of(started, now)
     }
 
     /// Returns the stamp offset that sets log time back to the majority's clocks, if this node leads and has waited
     /// long enough. The wait then begins again, in case the entry is lost. Call this at each tick.
-    pub(super) fn take_rewind(&mut self, raft: &Raft, now_ms: u64) -> Option<u64> {
-        let ahead_ms = self.ahead_of_majority_ms(raft.membership(), now_ms);
+    pub(super) fn take_rewind(&mut self, raft: &Raft, now: ReplicaTime) -> Option<Millis> {
+        let ahead_ms = self.ahead_of_majority_ms(raft.membership(), now);
         if raft.role() != RoleKind::Leader || ahead_ms < SKEW_MAX_MS {
             self.ahead_since_ms = None;
             return None;
         }
-        let since_ms = *self.ahead_since_ms.get_or_insert(now_ms);
-        let is_own_behind = self.clock_of(raft.id()).is_some_and(|own| self.ahead_of_ms(own, now_ms) >= SKEW_MAX_MS);
+        let since_ms = *self.ahead_since_ms.get_or_insert(now);
+        let is_own_behind = self.clock_of(raft.id()).is_some_and(|own| self.ahead_of_ms(own, now) >= SKEW_MAX_MS);
         let waits_ms = if is_own_behind { REWIND_WAITS_MS } else { DOUBTFUL_REWIND_WAITS_MS };
-        if now_ms - since_ms < waits_ms {
+        if now - since_ms < waits_ms {
             return None;
         }
         self.ahead_since_ms = None;
@@ -267,44 +268,44 @@ impl LogTime {
     }
 
     /// Adopts the state machine's stamp offset.
-    pub(super) fn set_offset(&mut self, offset_ms: u64) {
+    pub(super) fn set_offset(&mut self, offset_ms: Millis) {
         self.offset_ms = offset_ms;
     }
 
     /// Adopts the state machine's stamp after entries were applied. A leader keeps its own if that is later, because it
     /// stamped these entries a while ago.
-    pub(super) fn applied(&mut self, stamp_ms: u64, leads: bool, now_ms: u64) {
-        self.applied = Stamp { stamp_ms, at_ms: now_ms };
-        if !leads || self.estimate(now_ms) < stamp_ms {
+    pub(super) fn applied(&mut self, stamp_ms: Stamp, leads: bool, now: ReplicaTime) {
+        self.applied = Anchor { stamp_ms, at_ms: now };
+        if !leads || self.estimate(now) < stamp_ms {
             self.last = self.applied;
         }
     }
 
     /// Compares this node's clock with the others, at each tick.
-    pub(super) fn compare(&mut self, raft: &Raft, now_ms: u64) {
+    pub(super) fn compare(&mut self, raft: &Raft, now: ReplicaTime) {
         let leads = raft.role() == RoleKind::Leader;
         let Some(leader) = raft.leader() else {
             return; // The last comparison holds until there is a leader.
         };
         self.leaderless_ticks = 0;
         if leads {
-            self.now(raft.membership(), now_ms); // Advance now: the readings may expire before the next entry.
+            self.now(raft.membership(), now); // Advance now: the readings may expire before the next entry.
         } else {
             self.last = self.applied; // A time that this node reached as leader, but never logged, may have been wrong.
         }
         let reference = if leads { self.agreed_time(raft.membership()) } else { self.clock_of(leader) };
         let (Some(reference), Some(own)) = (reference, self.clock_of(raft.id())) else { return };
         let ahead_ms = own.saturating_sub(reference);
-        if ahead_ms.unsigned_abs() < SKEW_MAX_MS {
+        if ahead_ms.unsigned_abs() < SKEW_MAX_MS.0 {
             self.off_by_ms = 0;
             self.off_since_ms = None;
             self.has_handed_over_unconfirmed = false;
             return;
         }
-        let since_ms = *self.off_since_ms.get_or_insert(now_ms);
+        let since_ms = *self.off_since_ms.get_or_insert(now);
         let waits_ms = if leads { LEADER_WAITS_MS } else { FOLLOWER_WAITS_MS };
         // Readings jitter by milliseconds, so only report a large change.
-        if now_ms - since_ms >= waits_ms && ahead_ms.abs_diff(self.off_by_ms) >= SKEW_MAX_MS {
+        if now - since_ms >= waits_ms && ahead_ms.abs_diff(self.off_by_ms) >= SKEW_MAX_MS.0 {
             self.off_by_ms = ahead_ms;
         }
     }
@@ -325,8 +326,8 @@ impl LogTime {
     }
 
     /// Returns the node to hand leadership over to, if this leader's clock is off and a handover is due.
-    pub(super) fn successor(&mut self, raft: &Raft, now_ms: u64) -> Option<NodeId> {
-        if self.off_by_ms == 0 || raft.role() != RoleKind::Leader || now_ms < self.hand_over_after_ms {
+    pub(super) fn successor(&mut self, raft: &Raft, now: ReplicaTime) -> Option<NodeId> {
+        if self.off_by_ms == 0 || raft.role() != RoleKind::Leader || now < self.hand_over_after_ms {
             return None;
         }
         // If no majority agrees, rely on the last comparison, but only once: two nodes may each think that their own
@@ -340,7 +341,7 @@ impl LogTime {
             raft.may_lead(*node) && is_in_contact && self.is_clock_near(*node, reference)
         });
         let (successor, _) = candidates.max_by_key(|(node, view)| (view.matched, Reverse(*node)))?;
-        self.hand_over_after_ms = now_ms + HAND_OVER_EVERY_MS;
+        self.hand_over_after_ms = now + HAND_OVER_EVERY_MS;
         self.has_handed_over_unconfirmed |= agreed_time.is_none();
         Some(successor)
     }
@@ -354,21 +355,21 @@ mod tests {
     const NOON_MS: u64 = 1_700_000_000_000;
 
     /// A group of three, seen from the first, whose log time was noon when it started.
-    struct Group(LogTime, Membership);
+    struct Group(LogClock, Membership);
 
     impl Group {
         fn new() -> Group {
-            Group(LogTime::new(NOON_MS, 0, 60), Membership::from_voters([1, 2, 3].map(NodeId)))
+            Group(LogClock::new(Stamp(NOON_MS), Millis::ZERO, 60), Membership::from_voters([1, 2, 3].map(NodeId)))
         }
 
         /// Reads these clocks and returns the log time after noon.
-        fn at(&mut self, now_ms: u64, clocks: [Option<u64>; 3]) -> u64 {
+        fn at(&mut self, now: u64, clocks: [Option<u64>; 3]) -> u64 {
             for (node, clock) in (1..).map(NodeId).zip(clocks) {
                 if let Some(unix_ms) = clock {
-                    self.0.record_reading(node, unix_ms, now_ms);
+                    self.0.record_reading(node, LogTime(unix_ms), ReplicaTime(now));
                 }
             }
-            self.0.now(&self.1, now_ms) - NOON_MS
+            self.0.now(&self.1, ReplicaTime(now)).0 - NOON_MS
         }
     }
 
@@ -386,19 +387,19 @@ mod tests {
     #[test]
     fn stamps_continue_when_the_clocks_are_behind_and_follow_them_after_a_rewind() {
         let mut group = Group::new();
-        let clocks = |now_ms| [Some(NOON_MS - HOUR_MS + now_ms); 3];
+        let clocks = |now| [Some(NOON_MS - HOUR_MS + now); 3];
         assert_eq!(group.at(0, clocks(0)), 0);
         assert_eq!(group.at(10_000, clocks(10_000)), 10_000);
-        assert_eq!(group.0.ahead_of_majority_ms(&group.1, 10_000), HOUR_MS);
-        group.0.set_offset(HOUR_MS);
-        assert_eq!(group.0.ahead_of_majority_ms(&group.1, 10_000), 0);
+        assert_eq!(group.0.ahead_of_majority_ms(&group.1, ReplicaTime(10_000)), Millis(HOUR_MS));
+        group.0.set_offset(Millis(HOUR_MS));
+        assert_eq!(group.0.ahead_of_majority_ms(&group.1, ReplicaTime(10_000)), Millis::ZERO);
         assert_eq!(group.at(11_000, clocks(20_000)), 20_000, "a step forwards is not held back");
     }
 
     #[test]
     fn log_time_waits_for_clocks_that_are_slightly_behind() {
         let mut group = Group::new();
-        let stamps = [0, 400, 800, 1_200].map(|now_ms| group.at(now_ms, [Some(NOON_MS - 700 + now_ms); 3]));
+        let stamps = [0, 400, 800, 1_200].map(|now| group.at(now, [Some(NOON_MS - 700 + now); 3]));
         assert_eq!(stamps, [0, 0, 100, 500]);
     }
 
@@ -406,9 +407,9 @@ mod tests {
     fn one_of_two_known_clocks_does_not_set_log_time_back() {
         let mut group = Group::new();
         assert_eq!(group.at(0, [Some(NOON_MS), Some(NOON_MS - HOUR_MS), None]), 0);
-        assert_eq!(group.0.ahead_of_majority_ms(&group.1, 0), 0);
+        assert_eq!(group.0.ahead_of_majority_ms(&group.1, ReplicaTime::ZERO), Millis::ZERO);
         group.at(0, [None, None, Some(NOON_MS - 2 * HOUR_MS)]);
-        assert_eq!(group.0.ahead_of_majority_ms(&group.1, 0), HOUR_MS);
+        assert_eq!(group.0.ahead_of_majority_ms(&group.1, ReplicaTime::ZERO), Millis(HOUR_MS));
     }
 
     #[test]
@@ -450,9 +451,9 @@ mod tests {
     #[test]
     fn a_follower_takes_log_time_from_the_entries() {
         let mut group = Group::new();
-        group.0.applied(NOON_MS + HOUR_MS, false, 1_000);
+        group.0.applied(Stamp(NOON_MS + HOUR_MS), false, ReplicaTime(1_000));
         assert_eq!(group.at(3_000, [None; 3]), HOUR_MS + 2_000, "a new leader continues from the last entry");
-        group.0.applied(NOON_MS + HOUR_MS + 1_990, true, 3_000);
+        group.0.applied(Stamp(NOON_MS + HOUR_MS + 1_990), true, ReplicaTime(3_000));
         assert_eq!(group.at(3_000, [None; 3]), HOUR_MS + 2_000, "a leader ignores the stamps of its own entries");
     }
 }

@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 
 use raftdeck_placement::{Epoch, Group, Move, Op, Reconciler, State, Step, Table};
 use raftdeck_raft::{EntryKind, GroupId, Index, Membership};
+use raftdeck_types::ReplicaTime;
 
 use super::{Call, Change, Command, Input, Replica, Ticket};
 
@@ -18,7 +19,7 @@ pub fn next_input(
     reconciler: &mut Reconciler,
     replica: &Replica,
     table: &Table,
-    now_ms: u64,
+    now: ReplicaTime,
     ticket: Ticket,
 ) -> Option<Input> {
     let own = &replica.machine().service().placement;
@@ -29,7 +30,7 @@ pub fn next_input(
         .filter(|(_, node)| node.state == State::Leaving)
         .map(|(id, _)| *id)
         .collect::<BTreeSet<_>>();
-    Some(match reconciler.step(replica.raft(), own, row, &removed, now_ms)? {
+    Some(match reconciler.step(replica.raft(), own, row, &removed, now)? {
         Step::Follow(row) => Input::Request(ticket, Call::of(Op::Follow(row))),
         Step::Change(membership) => Input::Change(ticket, Change::To(Box::new(membership))),
         Step::Transfer(node) => Input::Transfer(ticket, node),
@@ -118,6 +119,7 @@ fn newest_row(replica: &Replica) -> (Option<Group>, Index) {
 mod tests {
     use raftdeck_placement::Zone;
     use raftdeck_raft::{Config, Damage, Entry, HardState, LogStart, NodeId, Restart, StorageId, Term};
+    use raftdeck_types::Stamp;
 
     use super::*;
     use crate::{group::LogCompaction, storage::new_machine};
@@ -158,7 +160,7 @@ mod tests {
         let moving = moving.map(|[from, to]| Move { from: NodeId(from), to: NodeId(to), abandoned: false });
         let (replicas, epoch) = (replicas.map(NodeId).into(), Epoch(0));
         let row = Group { replicas, leader: NodeId(1), moving, is_pinned: false, epoch };
-        EntryKind::Command(Command::of(0, Op::Follow(row), None).encode())
+        EntryKind::Command(Command::of(Stamp::ZERO, Op::Follow(row), None).encode())
     }
 
     fn change(outgoing: &[u64], voters: [u64; 3]) -> EntryKind {

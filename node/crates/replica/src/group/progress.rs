@@ -5,16 +5,17 @@
 use std::collections::BTreeMap;
 
 use raftdeck_raft::{Index, NodeId, Raft, Term};
+use raftdeck_types::{Millis, ReplicaTime};
 
 /// A wait becomes a stall once it has lasted both `STALL_MS` and `STALL_ELECTIONS` maximum election timeouts.
-const STALL_MS: u64 = 4_000;
+const STALL_MS: Millis = Millis(4_000);
 const STALL_ELECTIONS: u64 = 2;
 
 /// A point in time. Unlike milliseconds, ticks exclude time when the process was suspended.
 #[derive(Clone, Copy, Debug, Default)]
 struct Moment {
     tick: u64,
-    ms: u64,
+    ms: ReplicaTime,
 }
 
 /// An index that is expected to advance, and since when we have been waiting for it to do so.
@@ -56,8 +57,8 @@ impl StallDetector {
     }
 
     /// Updates all waits. Called at every tick.
-    pub(super) fn tick(&mut self, raft: &Raft, now_ms: u64) {
-        self.now = Moment { tick: self.now.tick + 1, ms: now_ms };
+    pub(super) fn tick(&mut self, raft: &Raft, now: ReplicaTime) {
+        self.now = Moment { tick: self.now.tick + 1, ms: now };
         let (last, _) = raft.log().last();
         let is_member = raft.term() > Term(0) && raft.membership().contains(raft.id());
         // A member expects the commit index to advance if it has uncommitted entries, or has lost contact with the
@@ -81,14 +82,14 @@ impl StallDetector {
 
     /// Returns how long this replica has been waiting for a commit or a leader, if the wait counts as a stall.
     #[must_use]
-    pub fn commit_stalled_ms(&self) -> Option<u64> {
+    pub fn commit_stalled_ms(&self) -> Option<Millis> {
         self.stalled_ms(&self.commit)
     }
 
     /// Returns how long a wait has lasted, if that is long enough to count as a stall.
-    fn stalled_ms(&self, wait: &Wait) -> Option<u64> {
+    fn stalled_ms(&self, wait: &Wait) -> Option<Millis> {
         let since = wait.since?;
-        let ms = self.now.ms.saturating_sub(since.ms);
+        let ms = self.now.ms - since.ms;
         (ms >= STALL_MS && self.now.tick - since.tick >= STALL_ELECTIONS * self.election_ticks).then_some(ms)
     }
 }

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 
 use raftdeck_placement::check_majority;
 use raftdeck_raft::{Index, NodeId, Raft, ReadRound, Term};
+use raftdeck_types::{Millis, ReplicaTime};
 use tracing::debug;
 
 use super::{
@@ -18,7 +19,7 @@ use super::{
 };
 
 /// How long voters may take to respond. It is well below the timeout of the call, so that the caller gets the refusal.
-const ROLL_CALL_TIMEOUT_MS: u64 = 2_000;
+const ROLL_CALL_TIMEOUT_MS: Millis = Millis(2_000);
 
 /// Holds the membership changes that wait for the voters to respond.
 #[derive(Clone, Debug, Default)]
@@ -36,7 +37,7 @@ struct Pending {
     round: ReadRound,
     /// The commit index when the request arrived. A voter that cannot reach it would block every later entry.
     commit: Index,
-    deadline_ms: u64,
+    deadline_ms: ReplicaTime,
 }
 
 impl QuorumGuard {
@@ -51,10 +52,10 @@ impl QuorumGuard {
         waiting: Waiting,
         change: Change,
         mode: ChangeMode,
-        now_ms: u64,
+        now: ReplicaTime,
     ) -> Result<(), Refused> {
         let Some(round) = raft.begin_roll_call() else { return Err(Refused::NotLeader { leader: raft.leader() }) };
-        let deadline_ms = now_ms + ROLL_CALL_TIMEOUT_MS;
+        let deadline_ms = now + ROLL_CALL_TIMEOUT_MS;
         self.pending.push(Pending {
             waiting,
             change,
@@ -73,7 +74,7 @@ impl QuorumGuard {
         raft: &mut Raft,
         progress: &StallDetector,
         changes: &mut Changes,
-        now_ms: u64,
+        now: ReplicaTime,
         answers: &mut Answers,
     ) {
         for pending in std::mem::take(&mut self.pending) {
@@ -81,7 +82,7 @@ impl QuorumGuard {
             match (pending.check(raft, progress), pending.mode) {
                 (Ok(()), ChangeMode::Apply) => changes.begin(raft, pending.waiting, pending.change, answers),
                 (Ok(()), ChangeMode::DryRun) => answers.push((ticket, Ok(raft.commit()))),
-                (Err(Refused::LosesQuorum(_)), _) if now_ms < pending.deadline_ms => self.pending.push(pending),
+                (Err(Refused::LosesQuorum(_)), _) if now < pending.deadline_ms => self.pending.push(pending),
                 (Err(refused), _) => {
                     debug!("refused {:?}: {refused}", pending.change);
                     answers.push((ticket, Err(refused)));

@@ -13,6 +13,7 @@ use raftdeck_raft::{
 };
 use raftdeck_shared::{cluster::ClusterSettings, identity::Role};
 use raftdeck_state_machine::Call;
+use raftdeck_types::{Stamp, WallTime};
 use raftdeck_users::{Grant, Users};
 
 use super::{Command, Machine, Refused, Replica};
@@ -47,7 +48,7 @@ pub enum Source {
 pub struct RecoveryRequest {
     pub recovery: Recovery,
     pub source: Source,
-    pub unix_ms: u64,
+    pub unix_ms: WallTime,
     /// If true, only check whether the recovery is possible.
     pub is_dry_run: bool,
     /// The name in the caller's certificate. Set if this node's group 1 is empty and has no users to check the name
@@ -121,7 +122,7 @@ impl RecoveryRequest {
         let has_table = placement.table().is_some();
         // Record the new generation's origin. If the state holds the table, try the recovery on a copy first, so that a
         // refusal leaves `machine` unchanged.
-        let mut ops = vec![Op::Found(Origin::new(generation, self.unix_ms, node))];
+        let mut ops = vec![Op::Found(Origin::new(generation, self.unix_ms.0, node))];
         let mut checked = self.recovery.check_after(before);
         if has_table {
             ops.push(Op::Recover(self.recovery.clone()));
@@ -228,7 +229,7 @@ fn generation(index: u64) -> u32 {
 /// Applies operations that cannot fail, as one entry.
 fn apply(machine: &mut Machine, ops: Vec<Op>) {
     let calls = ops.into_iter().map(Call::of).collect();
-    let _ = machine.apply(machine.applied() + 1, &Command { stamp_ms: 0, elapsed_ms: None, calls });
+    let _ = machine.apply(machine.applied() + 1, &Command { stamp_ms: Stamp::ZERO, elapsed_ms: None, calls });
 }
 
 #[cfg(test)]
@@ -243,7 +244,7 @@ mod tests {
         RecoveryRequest {
             recovery: Recovery { group: GroupId(2), node: NodeId(1), generation, silent: [].into() },
             source: Source::Replica,
-            unix_ms: 1,
+            unix_ms: WallTime(1),
             is_dry_run: false,
             unchecked_user: None,
             file_settings: None,
@@ -255,7 +256,7 @@ mod tests {
     /// Submits a job, and returns its id, the last token and the revision.
     fn numbers_at(machine: &mut Machine, unix_ms: u64) -> [u64; 3] {
         let submit = raftdeck_jobs::Op::Submit(raftdeck_jobs::Submit::of(vec![raftdeck_jobs::NewJob::default()]));
-        machine.apply(machine.applied() + 1, &Command::of(unix_ms, submit, None));
+        machine.apply(machine.applied() + 1, &Command::of(Stamp(unix_ms), submit, None));
         let state = machine.service();
         let job = state.jobs.live().last().unwrap().id;
         assert_eq!(job.group(), 2);

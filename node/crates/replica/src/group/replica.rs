@@ -32,6 +32,7 @@ use raftdeck_raft::{
     Condition, Config, Database, Entry, Envelope, GroupId, Index, NodeId, Raft, Restart, Term, Witnessed, WriteSeq,
 };
 use raftdeck_state_machine::{LogFormat, SessionCall};
+use raftdeck_types::LogTime;
 
 pub use self::admission::Prediction;
 pub(crate) use self::proposals::{COMMAND_CALLS_MAX, COMMAND_FULL_BYTES};
@@ -41,7 +42,7 @@ use super::{
     comparison::Comparison,
     disk_space::DiskSpaces,
     formats::{Formats, Support},
-    log_time::LogTime,
+    log_time::LogClock,
     long_poll::LongPolls,
     membership,
     memory::{MemoryLimits, MemoryUse, OVERHEAD_SHARE},
@@ -89,11 +90,11 @@ pub struct Replica {
     /// Messages that wait for a log write to become durable.
     held: VecDeque<AwaitingFsync>,
     durable: WriteSeq,
-    log_time: LogTime,
+    log_time: LogClock,
     /// A tick entry of this leader that is not applied yet.
     tick_in_flight: Option<Index>,
     /// See [`Replica::set_retention_due`].
-    retention_due_ms: Option<u64>,
+    retention_due_ms: Option<LogTime>,
     ticks: u64,
     /// Ticks after losing leadership until pending requests are answered with `Refused::Unknown`.
     unknown_after_ticks: u64,
@@ -136,7 +137,7 @@ impl Replica {
         let unknown_after_ticks = 4 * election_ticks;
         let deposed_after_ticks = u64::from(config.heartbeat_ticks);
         let disk_spaces = DiskSpaces::new(config.election_ticks_max);
-        let log_time = LogTime::new(machine.stamp_ms(), machine.stamp_offset_ms(), config.election_ticks_max);
+        let log_time = LogClock::new(machine.stamp_ms(), machine.stamp_offset_ms(), config.election_ticks_max);
         let mut raft = Raft::new(config, found);
         raft.set_origin(machine.service().placement.origin());
         Replica {

@@ -14,6 +14,7 @@ use raftdeck_state_machine::{
     At, Call, DecodeError, EpochStart, LogFormat, Operation, Persisted, Rewind, Service, SessionId, SessionOwner,
     SessionReply, Skipped, decode, encode,
 };
+use raftdeck_types::{LogTime, Millis};
 use raftdeck_users::{
     Users,
     audit::{self, AuditLog, Note},
@@ -50,7 +51,7 @@ pub enum GroupOp {
     /// Adds an audit log entry for something that is not a single operation, such as a bulk action.
     Record(Box<(Note, audit::Outcome)>),
     /// Sets log time back, by raising the stamp offset to this many milliseconds. Only a leader proposes it.
-    Rewind(u64),
+    Rewind(Millis),
 }
 
 /// The reply to an operation. Replies from the machine itself, such as those about sessions, are in `Jobs`.
@@ -146,7 +147,7 @@ impl Operation for GroupOp {
         if let Self::Upgrade(format) = self { Some(*format) } else { None }
     }
 
-    fn raises_stamp_offset(&self) -> Option<u64> {
+    fn raises_stamp_offset(&self) -> Option<Millis> {
         if let Self::Rewind(offset_ms) = self { Some(*offset_ms) } else { None }
     }
 
@@ -314,7 +315,7 @@ impl State {
             return None;
         }
         let (lock, token) = submit.fences().pop_first()?;
-        if submit.is_repeat(&self.jobs, at.now_ms) {
+        if submit.is_repeat(&self.jobs, at.now) {
             return None;
         }
         Some((lock.as_str().to_owned(), token))
@@ -339,10 +340,10 @@ impl Service for State {
         reply
     }
 
-    fn next_due_ms(&self) -> Option<u64> {
+    fn next_due_ms(&self) -> Option<LogTime> {
         // While the cluster is on hold, we only tick to finish a large key operation that a client has started.
         if self.placement.is_held() {
-            return self.keys.in_flight().is_some().then_some(0);
+            return self.keys.in_flight().is_some().then_some(LogTime::ZERO);
         }
         self.jobs.next_due_ms().into_iter().chain(self.keys.next_due_ms()).min()
     }
@@ -409,8 +410,8 @@ impl Service for State {
         self.keys.load_values(values, warm_bytes);
     }
 
-    fn meta(&self, now_ms: u64, state_hash: u64) -> Meta {
-        self.jobs.meta(now_ms, state_hash)
+    fn meta(&self, now: LogTime, state_hash: u64) -> Meta {
+        self.jobs.meta(now, state_hash)
     }
 
     fn restore(&mut self, meta: &Meta, live: JobRecords) -> Result<(), RestoreError> {
@@ -435,7 +436,7 @@ impl Service for State {
         self.jobs.rewind(rewind);
     }
 
-    fn jump(&mut self, index: u64, by_ms: u64) {
+    fn jump(&mut self, index: u64, by_ms: Millis) {
         self.jobs.jump(index, by_ms);
     }
 
@@ -462,9 +463,9 @@ impl Service for State {
         self.jobs.set_token_offset(offset);
     }
 
-    fn state_hash(&self, now_ms: u64, sessions_digest: u64) -> u64 {
+    fn state_hash(&self, now: LogTime, sessions_digest: u64) -> u64 {
         let others = [self.keys.digest(), self.users.digest(), self.placement.digest(), self.audit.digest()];
-        self.jobs.state_hash(now_ms, others.into_iter().fold(sessions_digest, u64::wrapping_add))
+        self.jobs.state_hash(now, others.into_iter().fold(sessions_digest, u64::wrapping_add))
     }
 }
 
@@ -473,6 +474,7 @@ mod tests {
     use raftdeck_jobs::{NewJob, Submit};
     use raftdeck_keys::{Action, Done, Outcome, Put};
     use raftdeck_state_machine::{Call, SessionCall, TableChanges};
+    use raftdeck_types::Stamp;
 
     use super::*;
     use crate::group::{Command, Machine};
@@ -486,24 +488,28 @@ mod tests {
     fn operations_on_jobs_have_the_bytes_that_they_always_had() {
         let submit = || raftdeck_jobs::Op::Submit(Submit::of(vec![NewJob::default()]));
         for op in [submit(), raftdeck_jobs::Op::Tick, raftdeck_jobs::Op::OPEN_SESSION] {
-            let command = Command::of(7, op.clone(), None);
-            assert_eq!(command.encode(), raftdeck_jobs::Command::of(7, op, None).encode());
+            let command = Command::of(Stamp(7), op.clone(), None);
+            assert_eq!(command.encode(), raftdeck_jobs::Command::of(Stamp(7), op, None).encode());
             assert_eq!(Command::decode(&command.encode()), Ok(command));
         }
         assert_eq!(size_of::<GroupOp>(), size_of::<raftdeck_jobs::Op>(), "operations on jobs are not larger");
         let calls = [submit().into(), put("a"), submit().into()].map(Call::of);
-        let mixed = Command { stamp_ms: 7, elapsed_ms: None, calls: calls.to_vec() };
+        let mixed = Command { stamp_ms: Stamp(7), elapsed_ms: None, calls: calls.to_vec() };
         assert_eq!(Command::decode(&mixed.encode()), Ok(mixed));
     }
 
     #[test]
     fn the_format_only_rises_and_only_to_one_that_this_release_reads() {
         let mut machine = Machine::new();
-        let upgrade = |format| Command::of(1, GroupOp::Upgrade(LogFormat(format)), None);
-        let steady = Command { elapsed_ms: Some(1), ..Command::of(1, GroupOp::TICK, None) };
-        for (command, format) in
-            [(Command::of(1, put("a"), None), 0), (steady.clone(), 4), (upgrade(5), 5), (upgrade(4), 5), (steady, 5)]
-        {
+        let upgrade = |format| Command::of(Stamp(1), GroupOp::Upgrade(LogFormat(format)), None);
+        let steady = Command { elapsed_ms: Some(Millis(1)), ..Command::of(Stamp(1), GroupOp::TICK, None) };
+        for (command, format) in [
+            (Command::of(Stamp(1), put("a"), None), 0),
+            (steady.clone(), 4),
+            (upgrade(5), 5),
+            (upgrade(4), 5),
+            (steady, 5),
+        ] {
             machine.apply(machine.applied() + 1, &Command::decode(&command.encode()).unwrap());
             assert_eq!(
                 (machine.format(), machine.take_changes().records.format),
@@ -524,7 +530,7 @@ mod tests {
         let lease = Lease { job: JobId(1), token: LeaseToken(1) };
         let report = |log| Op::Report(Report { lease, progress: Box::new(Progress { log, ..Progress::default() }) });
         let mut machine = Machine::new();
-        machine.apply(1, &Command::of(1, submit(&["a"]), None));
+        machine.apply(1, &Command::of(Stamp(1), submit(&["a"]), None));
         let needs_memory = |op: Op| machine.service().memory_before(&op.into(), 1000).is_some();
         assert_eq!([submit(&["a"]), submit(&["a", "b"])].map(needs_memory), [false, true]);
         assert_eq!([report(Vec::new()), report(vec!["line".into()])].map(needs_memory), [false, true]);
@@ -533,10 +539,10 @@ mod tests {
     #[test]
     fn keys_share_sessions_and_storage_with_jobs() {
         let mut machine = Machine::new();
-        machine.apply(1, &Command::of(1, raftdeck_jobs::Op::OPEN_SESSION, None));
+        machine.apply(1, &Command::of(Stamp(1), raftdeck_jobs::Op::OPEN_SESSION, None));
         let hash = machine.state_hash();
         let call = Some(SessionCall { session: SessionId(1), seq: 1 });
-        let first = machine.apply(2, &Command::of(1, put("a"), call)).answers;
+        let first = machine.apply(2, &Command::of(Stamp(1), put("a"), call)).answers;
         assert_ne!(machine.state_hash(), hash);
         let changes = machine.take_changes();
         let mut read = Machine::new();
@@ -548,8 +554,12 @@ mod tests {
             }
         }
         let mut read = read.restore(2, &changes.meta, JobRecords::default()).unwrap();
-        assert_eq!(read.apply(3, &Command::of(1, put("a"), call)).answers, first, "a repeated call takes effect once");
-        let [again] = &read.apply(4, &Command::of(1, put("a"), None)).answers[..] else { panic!() };
+        assert_eq!(
+            read.apply(3, &Command::of(Stamp(1), put("a"), call)).answers,
+            first,
+            "a repeated call takes effect once"
+        );
+        let [again] = &read.apply(4, &Command::of(Stamp(1), put("a"), None)).answers[..] else { panic!() };
         let Reply::Keys(reply) = &again.reply else { panic!("{again:?}") };
         assert!(matches!(&reply.outcome, Ok(Outcome::Done(Done::Put { previous: Some(_) }))), "{reply:?}");
     }

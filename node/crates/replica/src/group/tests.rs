@@ -9,6 +9,7 @@ use raftdeck_raft::{
 };
 use raftdeck_shared::wire::DiskSpace;
 use raftdeck_state_machine::{LogFormat, SessionCall};
+use raftdeck_types::{LogTime, Millis, ReplicaTime, Stamp};
 
 use super::{
     Call, Command, Effects, Input, LogCompaction, LogHold, Machine, Prediction, Refused, Replica, Support, Ticket,
@@ -25,7 +26,7 @@ fn claim(handler: &str) -> Call {
         queues: Vec::new(),
         handlers,
         max_jobs: 1,
-        lease_ms: 60_000,
+        lease_ms: Millis(60_000),
         round_robin: false,
     }))
 }
@@ -50,7 +51,7 @@ impl Group {
         let mut all = Effects::default();
         let mut inputs = vec![input];
         while !inputs.is_empty() || self.0.can_wake() {
-            let Effects { write, replies, events, .. } = self.0.handle(0, inputs.drain(..));
+            let Effects { write, replies, events, .. } = self.0.handle(ReplicaTime::ZERO, inputs.drain(..));
             inputs.extend(write.map(|write| Input::Persisted(write.seq)));
             all.replies.extend(replies);
             all.events.extend(events);
@@ -108,7 +109,7 @@ impl Nodes {
             let requests = (0..requests).map(|ticket| Input::Request(Ticket(ticket), Call::of(Op::OPEN_SESSION)));
             let mut inputs: Vec<_> = messages.chain([Input::Tick]).chain(requests).collect();
             while !inputs.is_empty() {
-                let Effects { write, send, diverged, .. } = replica.handle(0, inputs.drain(..));
+                let Effects { write, send, diverged, .. } = replica.handle(ReplicaTime::ZERO, inputs.drain(..));
                 if diverged.is_some() {
                     return Some(id);
                 }
@@ -170,7 +171,7 @@ impl Lagging {
                 inputs.push(Input::StatePersisted(start.index));
             }
             while !inputs.is_empty() {
-                let Effects { write, send, send_archived, .. } = replica.handle(0, inputs.drain(..));
+                let Effects { write, send, send_archived, .. } = replica.handle(ReplicaTime::ZERO, inputs.drain(..));
                 let log = replica.raft().log();
                 if place == self.leader {
                     self.stored.extend_from_slice(log.range(Index(self.stored.len() as u64 + 1), log.last().0));
@@ -331,20 +332,20 @@ fn a_prediction_knows_every_reason_for_which_a_request_is_refused() {
     let mut group = Group::new();
     let Ok(Reply::SessionOpened { session }) = group.ask(1, Call::of(Op::OPEN_SESSION)) else { panic!("no session") };
     let call = |seq| submit("echo").in_session(Some(SessionCall { session, seq }));
-    assert_eq!(group.0.predict(&claim("echo"), 0), Prediction::Idle);
-    assert_eq!(group.0.predict(&submit("mistyped"), 0), Prediction::Refused);
-    assert_eq!(group.0.predict(&call(1), 0), Prediction::Ready);
+    assert_eq!(group.0.predict(&claim("echo"), LogTime::ZERO), Prediction::Idle);
+    assert_eq!(group.0.predict(&submit("mistyped"), LogTime::ZERO), Prediction::Refused);
+    assert_eq!(group.0.predict(&call(1), LogTime::ZERO), Prediction::Ready);
     let first = group.ask(2, call(1));
-    assert_eq!(group.0.predict(&claim("echo"), 0), Prediction::Ready);
+    assert_eq!(group.0.predict(&claim("echo"), LogTime::ZERO), Prediction::Ready);
 
     group.0.set_memory_limit(NodeId(1), 1);
-    assert_eq!(group.0.predict(&call(2), 0), Prediction::Refused);
+    assert_eq!(group.0.predict(&call(2), LogTime::ZERO), Prediction::Refused);
     assert!(matches!(group.ask(3, call(2)), Err(Refused::NoMemory(..))));
-    assert_eq!((group.0.predict(&call(1), 0), group.ask(4, call(1))), (Prediction::Done, first));
+    assert_eq!((group.0.predict(&call(1), LogTime::ZERO), group.ask(4, call(1))), (Prediction::Done, first));
 
     group.0.set_memory_limit(NodeId(1), 1 << 30);
     let _ = group.handle(Input::DiskSpace(NodeId(1), Some(DiskSpace { free_bytes: 1, limit_bytes: 100 })));
-    assert_eq!(group.0.predict(&call(2), 0), Prediction::Refused);
+    assert_eq!(group.0.predict(&call(2), LogTime::ZERO), Prediction::Refused);
 }
 
 #[test]
@@ -355,7 +356,7 @@ fn only_long_polls_that_would_get_something_are_checked_for_their_clients() {
         let _ = group.handle(Input::Wait(Ticket(ticket), claim(handler), 1000));
     }
     let mut asked = Vec::new();
-    let woken = group.0.handle_for(0, [Input::Request(Ticket(1000), submit("echo"))], |ticket| {
+    let woken = group.0.handle_for(ReplicaTime::ZERO, [Input::Request(Ticket(1000), submit("echo"))], |ticket| {
         asked.push(ticket.0);
         ticket.0 == 998
     });
@@ -363,7 +364,7 @@ fn only_long_polls_that_would_get_something_are_checked_for_their_clients() {
     let served = group.handle(Input::Persisted(woken.write.unwrap().seq)).replies;
     assert!(matches!(served[..], [(Ticket(1000), Ok(_)), (Ticket(999), Ok(_))]), "{served:?}");
     for _ in 0..100 {
-        assert_eq!(group.0.handle_for(0, [Input::Tick], |_| true).replies, []);
+        assert_eq!(group.0.handle_for(ReplicaTime::ZERO, [Input::Tick], |_| true).replies, []);
     }
     assert_eq!(group.0.unanswered(), 0, "ticks drop the others when their clients are gone");
 }
@@ -408,7 +409,7 @@ fn an_old_log_reaches_the_floor_without_a_client_while_a_member_is_down() {
     let put = raftdeck_keys::Put { key: "k".into(), ..Default::default() };
     let put = raftdeck_keys::Op::Do(raftdeck_keys::Action::Put(put));
     for op in [submit("echo").op, put.into()] {
-        let kind = EntryKind::Command(Command::of(1, op, None).encode());
+        let kind = EntryKind::Command(Command::of(Stamp(1), op, None).encode());
         let entries = vec![Entry { index: Index(1), term: Term(1), kind }];
         let mut nodes = Nodes::default();
         for id in [1, 2] {
@@ -431,7 +432,7 @@ fn the_first_call_of_a_log_follows_the_upgrade_and_shares_its_answer_with_a_retr
     assert!(group.0.machine().format() < LogFormat::FLOOR);
     let call = submit("echo").in_session(Some(SessionCall { session, seq: 1 }));
     let requests = [2, 3].map(|ticket| Input::Request(Ticket(ticket), call.clone()));
-    let write = group.0.handle(0, requests).write.unwrap();
+    let write = group.0.handle(ReplicaTime::ZERO, requests).write.unwrap();
 
     let last = group.0.raft().log().last().0;
     let EntryKind::Command(bytes) = &group.0.raft().log().range(last, last)[0].kind else { panic!("no command") };
@@ -452,8 +453,11 @@ fn small_entries_with_large_payloads_are_applied_in_steps() {
         ..NewJob::default()
     }]));
     op.compress_payloads();
-    let write = replica.handle(0, (1..=20).map(|n| Input::Request(Ticket(n), Call::of(op.clone())))).write.unwrap();
-    assert_eq!(replica.handle(0, [Input::Persisted(write.seq)]).replies.len(), 16);
+    let write = replica
+        .handle(ReplicaTime::ZERO, (1..=20).map(|n| Input::Request(Ticket(n), Call::of(op.clone()))))
+        .write
+        .unwrap();
+    assert_eq!(replica.handle(ReplicaTime::ZERO, [Input::Persisted(write.seq)]).replies.len(), 16);
     assert!(replica.has_unapplied() && !replica.is_state_behind());
-    assert_eq!(replica.handle(0, []).replies.len(), 4);
+    assert_eq!(replica.handle(ReplicaTime::ZERO, []).replies.len(), 4);
 }

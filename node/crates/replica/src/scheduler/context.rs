@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use raftdeck_raft::{Body, Condition, Envelope, Index, NodeId, PeerView, Raft, Restart, RoleKind, Term};
 use raftdeck_shared::{cluster::JobSettings, wire::DiskSpace};
+use raftdeck_types::{Millis, Uptime};
 
 use super::{message::Message, request::Response, settings::Settings};
 use crate::{
@@ -33,7 +34,7 @@ pub struct Output {
 pub(super) struct Context {
     pub(super) settings: Settings,
     pub(super) replica: Replica,
-    pub(super) now_ms: u64,
+    pub(super) now: Uptime,
     /// The free space as of the last tick.
     pub(super) disk: DiskSpace,
     /// The index of the last entry that the state database reflects.
@@ -61,7 +62,7 @@ impl Context {
         Context {
             settings,
             replica,
-            now_ms: 0,
+            now: Uptime::ZERO,
             disk,
             persisted,
             state_size: DatabaseSize::default(),
@@ -76,10 +77,10 @@ impl Context {
         let mut settings = self.settings.clone();
         // A replica that has lost its entries must not bootstrap its group again.
         settings.raft.bootstrap = found.start.membership.clone();
-        settings.raft.seed = settings.raft.seed.wrapping_add(self.now_ms);
+        settings.raft.seed = settings.raft.seed.wrapping_add(self.now.0);
         let mut next = Context::new(settings, found, machine, self.disk);
         next.replica.take_over_from(&mut self.replica);
-        next.now_ms = self.now_ms;
+        next.now = self.now;
         next.output = Output { is_renewed: true, ..std::mem::take(&mut self.output) };
         next
     }
@@ -122,7 +123,7 @@ impl Context {
     }
 
     /// Returns the longest election timeout, which covers several round trips.
-    pub(super) fn election_ms(&self) -> u64 {
+    pub(super) fn election_ms(&self) -> Millis {
         u64::from(self.settings.raft.election_ticks_max) * self.settings.tick_ms
     }
 

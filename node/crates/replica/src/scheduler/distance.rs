@@ -12,17 +12,17 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use raftdeck_raft::{Index, NodeId};
-use raftdeck_types::round_trip;
+use raftdeck_types::{Millis, Uptime, round_trip};
 
 use super::{context::Context, message::Message};
 
 /// A leader begins to ping after this many slow commits in a row.
 const SLOW_COMMITS_MIN: u64 = 2;
 
-const PING_EVERY_MS: u64 = 500;
+const PING_EVERY_MS: Millis = Millis(500);
 
 /// How long we keep pinging after the last sign of a slow link.
-const PING_FOR_MS: u64 = 10_000;
+const PING_FOR_MS: Millis = Millis(10_000);
 
 /// The round trip to a peer is the median of this many samples.
 const SAMPLES: usize = 5;
@@ -35,16 +35,16 @@ const DISTANT_ROUNDS_MIN: u64 = 4;
 #[derive(Debug, Default)]
 pub(super) struct Distance {
     /// The entry whose commit latency we are measuring, and the start time.
-    timed_entry: Option<(Index, u64)>,
+    timed_entry: Option<(Index, Uptime)>,
     /// The end of the log at the previous run.
     last: Index,
     /// The number of consecutive slow commits.
     slow_commits: u64,
     /// Until when this node pings because it suspects its own links.
-    suspects_until_ms: u64,
+    suspects_until_ms: Uptime,
     /// Until when this node pings because a peer asked for a comparison.
-    pings_for_peer_until_ms: u64,
-    next_ping_ms: u64,
+    pings_for_peer_until_ms: Uptime,
+    next_ping_ms: Uptime,
     peers: BTreeMap<NodeId, Peer>,
     /// The number of consecutive ping rounds in which this node seemed distant.
     distant_rounds: u64,
@@ -53,8 +53,8 @@ pub(super) struct Distance {
 /// What a peer's replies to our pings have shown.
 #[derive(Debug, Default)]
 struct Peer {
-    samples_ms: VecDeque<u64>,
-    answered_ms: u64,
+    samples_ms: VecDeque<Millis>,
+    answered_ms: Uptime,
     is_near_majority: bool,
 }
 
@@ -72,15 +72,15 @@ impl Distance {
     /// needed.
     pub(super) fn supervise(&mut self, cx: &mut Context) {
         self.time_commit(cx);
-        if cx.now_ms < self.next_ping_ms {
+        if cx.now < self.next_ping_ms {
             return;
         }
-        self.next_ping_ms = cx.now_ms + PING_EVERY_MS;
-        self.peers.retain(|_, peer| cx.now_ms - peer.answered_ms <= PING_EVERY_MS + 2 * cx.election_ms());
+        self.next_ping_ms = cx.now + PING_EVERY_MS;
+        self.peers.retain(|_, peer| cx.now - peer.answered_ms <= PING_EVERY_MS + 2 * cx.election_ms());
 
         // Use two limits (hysteresis), so that a link close to one limit does not move leadership back and forth.
         let limit_ms = if self.is_distant() { fast_ms(cx) } else { slow_ms(cx) };
-        let suspects_own_links = cx.now_ms < self.suspects_until_ms;
+        let suspects_own_links = cx.now < self.suspects_until_ms;
         let has_nearer_voter = cx.raft().membership().voters.iter().any(|voter| self.is_near_majority(*voter));
         // A voter that has just come back has few samples. A single fast sample is enough to keep us from becoming
         // distant, but a node that is already distant needs a full set to recover.
@@ -88,11 +88,11 @@ impl Distance {
         let seems_distant = suspects_own_links && has_nearer_voter && !self.reaches_majority(cx, limit_ms, samples_min);
         self.distant_rounds = if seems_distant { self.distant_rounds + 1 } else { 0 };
         if seems_distant {
-            self.suspects_until_ms = cx.now_ms + PING_FOR_MS;
+            self.suspects_until_ms = cx.now + PING_FOR_MS;
         }
 
-        if suspects_own_links || cx.now_ms < self.pings_for_peer_until_ms {
-            let ping = Message::Ping { sent_ms: cx.now_ms, wants_comparison: suspects_own_links };
+        if suspects_own_links || cx.now < self.pings_for_peer_until_ms {
+            let ping = Message::Ping { sent_ms: cx.now, wants_comparison: suspects_own_links };
             let own = cx.raft().id();
             for voter in cx.raft().membership().voters.clone().into_iter().filter(|voter| *voter != own) {
                 cx.send(voter, &ping);
@@ -100,21 +100,23 @@ impl Distance {
         }
     }
 
-    pub(super) fn ping_received(&mut self, cx: &mut Context, peer: NodeId, sent_ms: u64, wants_comparison: bool) {
+    pub(super) fn ping_received(&mut self, cx: &mut Context, peer: NodeId, sent_ms: Uptime, wants_comparison: bool) {
         if wants_comparison {
-            self.pings_for_peer_until_ms = cx.now_ms + PING_FOR_MS;
+            self.pings_for_peer_until_ms = cx.now + PING_FOR_MS;
         }
         let is_near_majority = self.reaches_majority(cx, fast_ms(cx), SAMPLES);
         cx.send(peer, &Message::Pong { sent_ms, is_near_majority });
     }
 
-    pub(super) fn pong_received(&mut self, cx: &Context, peer: NodeId, sent_ms: u64, is_near_majority: bool) {
+    pub(super) fn pong_received(&mut self, cx: &Context, peer: NodeId, sent_ms: Uptime, is_near_majority: bool) {
         // The ping may be from an earlier run of this process, with another clock.
-        let Some(sample_ms) = cx.now_ms.checked_sub(sent_ms) else { return };
+        if sent_ms > cx.now {
+            return;
+        }
         let peer = self.peers.entry(peer).or_default();
-        peer.samples_ms.push_front(sample_ms);
+        peer.samples_ms.push_front(cx.now - sent_ms);
         peer.samples_ms.truncate(SAMPLES);
-        peer.answered_ms = cx.now_ms;
+        peer.answered_ms = cx.now;
         peer.is_near_majority = is_near_majority;
     }
 
@@ -129,19 +131,19 @@ impl Distance {
         }
         let commit = cx.raft().commit();
         if let Some((_, since_ms)) = self.timed_entry.take_if(|(index, _)| *index <= commit) {
-            self.slow_commits = if cx.now_ms - since_ms > slow_ms(cx) { self.slow_commits + 1 } else { 0 };
+            self.slow_commits = if cx.now - since_ms > slow_ms(cx) { self.slow_commits + 1 } else { 0 };
             if self.slow_commits >= SLOW_COMMITS_MIN {
-                self.suspects_until_ms = cx.now_ms + PING_FOR_MS;
+                self.suspects_until_ms = cx.now + PING_FOR_MS;
             }
         }
         // Only time a new entry. An older entry may commit right after its predecessor even if both were slow.
         if last > previous_last.max(commit) {
-            self.timed_entry.get_or_insert((last, cx.now_ms));
+            self.timed_entry.get_or_insert((last, cx.now));
         }
     }
 
     /// Returns whether a majority of the voters, counting this node, is within a round trip of `limit_ms`.
-    fn reaches_majority(&self, cx: &Context, limit_ms: u64, samples_min: usize) -> bool {
+    fn reaches_majority(&self, cx: &Context, limit_ms: Millis, samples_min: usize) -> bool {
         let round_trip_ms = |voter| self.peers.get(&voter)?.round_trip_ms(samples_min);
         let is_near = |voter| round_trip_ms(voter).is_some_and(|ms| ms <= limit_ms);
         cx.raft().membership().majority_of(|voter| voter == cx.raft().id() || is_near(voter))
@@ -150,23 +152,23 @@ impl Distance {
 
 impl Peer {
     /// Returns the median round trip, or `None` if there are fewer than `samples_min` samples.
-    fn round_trip_ms(&self, samples_min: usize) -> Option<u64> {
+    fn round_trip_ms(&self, samples_min: usize) -> Option<Millis> {
         let mut sorted = Vec::from_iter(self.samples_ms.iter().copied());
         sorted.sort_unstable();
         (sorted.len() >= samples_min).then(|| sorted[sorted.len() / 2])
     }
 }
 
-fn election_min_ms(cx: &Context) -> u64 {
+fn election_min_ms(cx: &Context) -> Millis {
     u64::from(cx.settings.raft.election_ticks_min) * cx.settings.tick_ms
 }
 
 /// Returns the longest round trip that the timing settings are designed for.
-fn fast_ms(cx: &Context) -> u64 {
+fn fast_ms(cx: &Context) -> Millis {
     round_trip::expected_ms(election_min_ms(cx))
 }
 
 /// Returns the duration above which a round trip or a commit counts as slow.
-fn slow_ms(cx: &Context) -> u64 {
+fn slow_ms(cx: &Context) -> Millis {
     round_trip::too_far_ms(election_min_ms(cx))
 }

@@ -4,16 +4,17 @@
 use std::collections::BTreeMap;
 
 use raftdeck_raft::NodeId;
+use raftdeck_types::{Millis, Uptime};
 use tracing::warn;
 
 use super::{api_reach::ApiReach, context::Context, distance::Distance, message::Message};
 use crate::group::{Input, Ticket};
 
 /// Minimum pause between transfers. The next leader may be unfit too, and a transfer blocks writes.
-const PAUSE_MS: u64 = 10_000;
+const PAUSE_MS: Millis = Millis(10_000);
 
 /// A task on the state database counts as hanging after this long.
-const HANGING_MS: u64 = 10_000;
+const HANGING_MS: Millis = Millis(10_000);
 
 /// Tracks which nodes are unfit to lead, and our attempts to transfer leadership.
 #[derive(Debug, Default)]
@@ -22,15 +23,15 @@ pub(super) struct Handover {
     pub(super) api_reach: ApiReach,
     pub(super) has_expired_certificate: bool,
     /// The earliest time for the next transfer.
-    not_before_ms: u64,
+    not_before_ms: Uptime,
     /// The target of the last transfer.
     last_target: Option<NodeId>,
     /// How long the current state database task has run. We count ticks to exclude time when the process was suspended.
     task_ticks: u64,
     /// The peers that reported themselves unfit, and when each report expires.
-    unfit_peers: BTreeMap<NodeId, u64>,
+    unfit_peers: BTreeMap<NodeId, Uptime>,
     /// The leader to which we last reported being unfit, and when.
-    reported_to: Option<(NodeId, u64)>,
+    reported_to: Option<(NodeId, Uptime)>,
 }
 
 impl Handover {
@@ -50,13 +51,13 @@ impl Handover {
 
     /// Records a peer's report that it is unfit. The report expires unless the peer repeats it.
     pub(super) fn peer_is_unfit(&mut self, cx: &Context, peer: NodeId) {
-        self.unfit_peers.insert(peer, cx.now_ms + 2 * cx.election_ms());
+        self.unfit_peers.insert(peer, cx.now + 2 * cx.election_ms());
     }
 
     /// Tells the core which nodes are unfit. If this node is unfit, `unfit_reason` gives the reason, and we either step
     /// down or tell the leader.
     pub(super) fn update_unfit_nodes(&mut self, cx: &mut Context, unfit_reason: Option<&str>) {
-        self.unfit_peers.retain(|_, until_ms| *until_ms > cx.now_ms);
+        self.unfit_peers.retain(|_, until_ms| *until_ms > cx.now);
         let own = unfit_reason.map(|_| cx.raft().id());
         cx.replica.raft_mut().set_unfit(self.unfit_peers.keys().copied().chain(own).collect());
         let (Some(why), Some(leader)) = (unfit_reason, cx.raft().leader()) else { return };
@@ -68,16 +69,16 @@ impl Handover {
             return;
         }
         let is_report_due =
-            self.reported_to.is_none_or(|(node, at_ms)| node != leader || cx.now_ms - at_ms >= cx.election_ms() / 2);
+            self.reported_to.is_none_or(|(node, at_ms)| node != leader || cx.now - at_ms >= cx.election_ms() / 2);
         if is_report_due {
-            self.reported_to = Some((leader, cx.now_ms));
+            self.reported_to = Some((leader, cx.now));
             cx.send(leader, &Message::Unfit);
         }
     }
 
     /// Transfers leadership if this node leads. Successive calls try the up-to-date voters in order of id.
     pub(super) fn transfer_leadership(&mut self, cx: &mut Context, why: &str) {
-        if cx.now_ms < self.not_before_ms {
+        if cx.now < self.not_before_ms {
             return;
         }
         let raft = cx.raft();
@@ -93,7 +94,7 @@ impl Handover {
         };
         warn!("hands leadership over to {successor}, because {why}");
         self.last_target = Some(successor);
-        self.not_before_ms = cx.now_ms + PAUSE_MS;
+        self.not_before_ms = cx.now + PAUSE_MS;
         cx.inputs.push(Input::Transfer(Ticket::OWN, successor));
     }
 }

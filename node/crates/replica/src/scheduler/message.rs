@@ -1,6 +1,7 @@
 //! Messages between the schedulers of a group. Like Raft messages, they may be lost, delayed or duplicated.
 
 use bytes::Bytes;
+use raftdeck_types::Uptime;
 use serde::{Deserialize, Serialize};
 
 use crate::storage::Record;
@@ -13,21 +14,21 @@ pub(super) enum Message {
     Copy(Record, Bytes),
     /// A follower asks whether it may discard its replica. `asked_ms` is on the follower's clock.
     ResyncWanted {
-        asked_ms: u64,
+        asked_ms: Uptime,
     },
     ResyncGranted {
-        asked_ms: u64,
+        asked_ms: Uptime,
     },
     /// A follower reports that it should not lead. It repeats the message for as long as it is unfit.
     Unfit,
     /// Measures the round trip on the sender's clock. With `wants_comparison`, the receiver pings the voters too.
     Ping {
-        sent_ms: u64,
+        sent_ms: Uptime,
         wants_comparison: bool,
     },
     /// Answers a ping, and says whether the responder has fast links to a majority.
     Pong {
-        sent_ms: u64,
+        sent_ms: Uptime,
         is_near_majority: bool,
     },
     /// A follower has no room for the next entries, and asks how large a snapshot would be.

@@ -64,6 +64,7 @@ use raftdeck_placement::{Reconciler, Table};
 use raftdeck_raft::{Body, Database, Envelope, GroupId, Index, NodeId, Rejection, Restart, Witnessed, Write};
 use raftdeck_shared::{cluster::JobSettings, wire::DiskSpace};
 use raftdeck_state_machine::LogFormat;
+use raftdeck_types::{LogTime, Uptime};
 
 use self::{
     archive_reads::ArchiveReads,
@@ -105,7 +106,7 @@ use crate::{
 pub struct Scheduler {
     cx: Context,
     /// When the replica was created. The replica's own clock counts from this time.
-    replica_since_ms: u64,
+    replica_since_ms: Uptime,
     /// True if the last round may have left jobs for waiting claims.
     may_wake: bool,
     has_ticked: bool,
@@ -170,7 +171,7 @@ impl Scheduler {
 
     fn with_context(cx: Context) -> Scheduler {
         Scheduler {
-            replica_since_ms: cx.now_ms,
+            replica_since_ms: cx.now,
             may_wake: false,
             has_ticked: false,
             in_flight: InFlight::default(),
@@ -260,7 +261,7 @@ impl Scheduler {
 
     /// Reports that `count` ticks have passed. `unix_ms` is the wall clock. `has_slept` means that the process was
     /// suspended for an election timeout.
-    pub fn tick(&mut self, count: u64, has_slept: bool, unix_ms: u64, disk: DiskSpace) {
+    pub fn tick(&mut self, count: u64, has_slept: bool, unix_ms: LogTime, disk: DiskSpace) {
         self.cx.disk = disk;
         if self.replacement.is_some() {
             return;
@@ -312,8 +313,8 @@ impl Scheduler {
 
     /// Reports that a task has finished. After a task on the state database, the host must call [`Scheduler::run`]
     /// before anyone reads the replica, because the database may have been replaced.
-    pub fn finished(&mut self, now_ms: u64, done: Done) {
-        self.cx.now_ms = now_ms;
+    pub fn finished(&mut self, now: Uptime, done: Done) {
+        self.cx.now = now;
         let in_flight = match done {
             Done::Log(_) => &mut self.in_flight.log,
             Done::State(_) => &mut self.in_flight.state,
@@ -337,7 +338,7 @@ impl Scheduler {
     /// about ten times a second. `others` lists the memory that each other group with queues uses on this node.
     pub fn follow_table(
         &mut self,
-        now_ms: u64,
+        now: Uptime,
         table: &Table,
         bootstrap_state: &BootstrapState,
         others: &[(GroupId, u64)],
@@ -353,8 +354,13 @@ impl Scheduler {
             replica.set_memory_limit(node, limit);
         }
         bootstrap_state.apply_to(replica, table);
-        let step =
-            placement::next_input(&mut self.reconciler, replica, table, now_ms - self.replica_since_ms, Ticket::OWN);
+        let step = placement::next_input(
+            &mut self.reconciler,
+            replica,
+            table,
+            now.to_replica(self.replica_since_ms),
+            Ticket::OWN,
+        );
         if is_disk_idle && placement::has_moved_away(replica, table) {
             self.begin_replacement(Reason::MovedAway);
         } else {
@@ -408,7 +414,7 @@ impl Scheduler {
             Message::Size { .. } if self.state_writes.is_shrinking => {}
             Message::Size { snapshot_bytes } => self.space_guard.compare_sizes(&mut self.cx, snapshot_bytes),
             Message::ForwardFailed => {
-                self.handover.api_reach.complaint_received(peer, self.cx.raft().membership(), self.cx.now_ms);
+                self.handover.api_reach.complaint_received(peer, self.cx.raft().membership(), self.cx.now);
             }
             Message::Unfit => self.handover.peer_is_unfit(&self.cx, peer),
             Message::ResyncGranted { asked_ms } => self.resync.granted(envelope.term, asked_ms),
@@ -568,7 +574,7 @@ impl Scheduler {
             is_held_up: self.receiving.is_active() || self.space_guard.is_dropping_appends(&self.cx),
             oversized_snapshot_bytes: self.receiving.oversized_snapshot_bytes(&self.cx),
             stuck_follower: self.sending.stuck_follower(&self.cx),
-            jobs_deleted_early: self.retention.jobs_deleted_early(self.cx.now_ms),
+            jobs_deleted_early: self.retention.jobs_deleted_early(self.cx.now),
         }
     }
 }

@@ -11,6 +11,7 @@ use std::collections::VecDeque;
 
 use raftdeck_raft::{Chunk, Index, Origin, SnapshotId, SnapshotMeta};
 use raftdeck_shared::wire::{DiskSpace, MB};
+use raftdeck_types::{Millis, Uptime};
 use tracing::{info, warn};
 
 use super::{context::Context, space::Permit};
@@ -26,7 +27,7 @@ use crate::{
 const STALLED_TIMEOUTS: u64 = 4;
 
 /// The host measures the free disk space at least this often.
-const DISK_MEASUREMENT_MS: u64 = 1_000;
+const DISK_MEASUREMENT_MS: Millis = Millis(1_000);
 
 /// A follower's progress in receiving and installing a snapshot.
 #[derive(Debug, Default)]
@@ -55,10 +56,10 @@ struct Transfer {
     /// The size of the state database that the snapshot will replace.
     state_bytes: u64,
     /// When we let the core request the next chunk. `None` while the core waits for our permission.
-    requested_ms: Option<u64>,
+    requested_ms: Option<Uptime>,
     permit: Option<Permit>,
     /// Since when the rest of the snapshot has not fitted on the disk.
-    no_space_since_ms: Option<u64>,
+    no_space_since_ms: Option<Uptime>,
     /// Whether we have tried to free space by deleting a file that was set aside.
     has_tried_freeing_space: bool,
 }
@@ -74,11 +75,11 @@ impl Transfer {
         if self.missing_bytes() == 0 || cx.disk.has_room_for(self.missing_bytes()) {
             self.permit = Some(permit);
             self.no_space_since_ms = None;
-            self.requested_ms = Some(cx.now_ms);
+            self.requested_ms = Some(cx.now);
             cx.inputs.push(Input::ChunkStored(self.meta.id(), self.stored));
         } else if self.no_space_since_ms.is_none() {
             warn!("no disk space to receive a snapshot of {} MB: {}", self.meta.bytes / MB, cx.disk);
-            self.no_space_since_ms = Some(cx.now_ms);
+            self.no_space_since_ms = Some(cx.now);
         }
     }
 }
@@ -152,7 +153,7 @@ impl Receiving {
         // permit for other groups.
         match transfer.requested_ms {
             None => transfer.request_next_chunk(cx),
-            Some(requested_ms) if cx.now_ms - requested_ms >= STALLED_TIMEOUTS * cx.election_ms() => {
+            Some(requested_ms) if cx.now - requested_ms >= STALLED_TIMEOUTS * cx.election_ms() => {
                 transfer.permit = None;
             }
             Some(_) => {}
@@ -169,7 +170,7 @@ impl Receiving {
             return;
         }
         transfer.has_tried_freeing_space = true;
-        transfer.no_space_since_ms = Some(cx.now_ms);
+        transfer.no_space_since_ms = Some(cx.now);
         // After the snapshot is stored, half of the free-space limit must still be free. `lacking_bytes` is what we
         // would be short of even if we deleted our own state. Storage keeps the file if it is smaller than that.
         let needed_bytes = transfer.missing_bytes() + cx.disk.limit_bytes / 2;
@@ -180,7 +181,7 @@ impl Receiving {
     /// Restarts the wait for space, so that the host can measure the free space again.
     pub(super) fn space_freed(&mut self, cx: &Context) {
         if let Some(Transfer { no_space_since_ms: Some(since_ms), .. }) = &mut self.transfer {
-            *since_ms = cx.now_ms;
+            *since_ms = cx.now;
         }
     }
 
@@ -224,7 +225,7 @@ impl Receiving {
     /// that a new measurement of the free space has confirmed it.
     pub(super) fn oversized_snapshot_bytes(&self, cx: &Context) -> Option<u64> {
         let transfer = self.transfer.as_ref()?;
-        let waited_ms = cx.now_ms - transfer.no_space_since_ms?;
+        let waited_ms = cx.now - transfer.no_space_since_ms?;
         (waited_ms >= DISK_MEASUREMENT_MS).then_some(transfer.meta.bytes)
     }
 

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use raftdeck_jobs::{ClaimedJob, Lease, Op, Release};
 use raftdeck_raft::NodeId;
+use raftdeck_types::{Millis, Uptime};
 use tracing::{info, warn};
 
 use super::{context::Context, message::Message, request::Answer};
@@ -25,17 +26,17 @@ const TASKS_MAX: usize = 16;
 const REQUESTS_MAX: usize = 4;
 
 /// The pause before the next peer is asked. It grows with the age of the corruption.
-const PAUSE_MS_MIN: u64 = 100;
-const PAUSE_MS_MAX: u64 = 2_000;
+const PAUSE_MS_MIN: Millis = Millis(100);
+const PAUSE_MS_MAX: Millis = Millis(2_000);
 
 /// How long a read waits for a record that has just been found corrupt.
-const READ_WAIT_MS: u64 = 1_000;
+const READ_WAIT_MS: Millis = Millis(1_000);
 
 /// We fall back to a resync after this long if the record blocks the log or its copies cannot be verified.
-const GIVE_UP_MS: u64 = 15_000;
+const GIVE_UP_MS: Millis = Millis(15_000);
 
 /// How long a job whose payload or parent results cannot be read stays out of its queue.
-const UNREADABLE_DELAY_MS: u64 = 5_000;
+const UNREADABLE_DELAY_MS: Millis = Millis(5_000);
 
 /// Returns the operation that releases claimed jobs whose input is corrupt, without using up an attempt.
 pub fn release_unreadable<'a>(jobs: impl IntoIterator<Item = &'a ClaimedJob>) -> Op {
@@ -48,22 +49,22 @@ pub fn release_unreadable<'a>(jobs: impl IntoIterator<Item = &'a ClaimedJob>) ->
 pub(super) struct Repairs {
     corrupt: BTreeMap<Record, RecordRepair>,
     /// The record that blocks the next entry from being applied, and since when.
-    blocking: Option<(Record, u64)>,
+    blocking: Option<(Record, Uptime)>,
     /// A record of which the peers have sent only copies that cannot be verified.
     unverifiable: Option<Record>,
     tasks: VecDeque<StateTask>,
-    next_check_ms: u64,
+    next_check_ms: Uptime,
     pub(super) repaired: u64,
 }
 
 /// The progress of one record's repair. `waiters` are the reads that wait for the record.
 #[derive(Debug)]
 struct RecordRepair {
-    since_ms: u64,
-    ask_at_ms: u64,
+    since_ms: Uptime,
+    ask_at_ms: Uptime,
     attempts: usize,
     /// When we first rejected a copy. We keep trying, because the peer may just be briefly ahead or behind.
-    rejected_ms: Option<u64>,
+    rejected_ms: Option<Uptime>,
     waiters: Vec<Ticket>,
 }
 
@@ -84,7 +85,7 @@ impl Repairs {
 
     /// Starts to repair a record that the next log entry needs.
     pub(super) fn add_blocking(&mut self, cx: &mut Context, record: Record) {
-        self.blocking = Some((record.clone(), cx.now_ms));
+        self.blocking = Some((record.clone(), cx.now));
         self.add(cx, record);
     }
 
@@ -101,23 +102,17 @@ impl Repairs {
         self.corrupt.entry(record).or_insert_with_key(|record| {
             warn!("{record} is corrupt on this disk; asking the other replicas for a copy");
             cx.output.events.push(Event::Corrupt { term: cx.replica.raft().term(), record: record.to_wire() });
-            RecordRepair {
-                since_ms: cx.now_ms,
-                ask_at_ms: cx.now_ms,
-                attempts: 0,
-                rejected_ms: None,
-                waiters: Vec::new(),
-            }
+            RecordRepair { since_ms: cx.now, ask_at_ms: cx.now, attempts: 0, rejected_ms: None, waiters: Vec::new() }
         });
     }
 
     /// Refuses the reads that have waited too long, and asks the next peer for each record that is due. Runs at most
     /// once per tick.
     pub(super) fn ask_peers(&mut self, cx: &mut Context) {
-        if self.corrupt.is_empty() || cx.now_ms < self.next_check_ms {
+        if self.corrupt.is_empty() || cx.now < self.next_check_ms {
             return;
         }
-        self.next_check_ms = cx.now_ms + cx.settings.tick_ms;
+        self.next_check_ms = cx.now + cx.settings.tick_ms;
         for corrupt in self.corrupt.values_mut() {
             if !corrupt.is_worth_waiting(cx) {
                 corrupt.waiters.drain(..).for_each(|ticket| cx.respond(ticket, Err(no_copy_error())));
@@ -125,7 +120,7 @@ impl Repairs {
         }
         let peers = Vec::from_iter(cx.raft().membership().members().into_iter().filter(|node| *node != cx.raft().id()));
         // Records that a read is waiting for go first.
-        let mut due = Vec::from_iter(self.corrupt.iter_mut().filter(|(_, corrupt)| corrupt.ask_at_ms <= cx.now_ms));
+        let mut due = Vec::from_iter(self.corrupt.iter_mut().filter(|(_, corrupt)| corrupt.ask_at_ms <= cx.now));
         due.sort_by_key(|(_, corrupt)| (corrupt.waiters.is_empty(), corrupt.ask_at_ms));
         // Keep half of the task queue free for the answers.
         let free_slots = (TASKS_MAX / 2).saturating_sub(self.tasks.len());
@@ -139,7 +134,7 @@ impl Repairs {
             }
             corrupt.attempts += 1;
             // Back off: wait for a quarter of the time that the record has been corrupt.
-            corrupt.ask_at_ms = cx.now_ms + ((cx.now_ms - corrupt.since_ms) / 4).clamp(PAUSE_MS_MIN, PAUSE_MS_MAX);
+            corrupt.ask_at_ms = cx.now + ((cx.now - corrupt.since_ms) / 4).clamp(PAUSE_MS_MIN, PAUSE_MS_MAX);
         }
     }
 
@@ -166,8 +161,8 @@ impl Repairs {
         if verdict == Verdict::Corrupt {
             // If the peers' copies have kept failing verification, give up and ask for a resync (see `overdue`).
             if peer.is_some() {
-                let first_rejected_ms = *corrupt.rejected_ms.get_or_insert(cx.now_ms);
-                if cx.now_ms - first_rejected_ms >= GIVE_UP_MS {
+                let first_rejected_ms = *corrupt.rejected_ms.get_or_insert(cx.now);
+                if cx.now - first_rejected_ms >= GIVE_UP_MS {
                     self.unverifiable = Some(record.clone());
                 }
             }
@@ -188,7 +183,7 @@ impl Repairs {
 
     /// Returns a record that has resisted repair for so long that we need a resync.
     pub(super) fn overdue(&self, cx: &Context) -> Option<&Record> {
-        let blocking = self.blocking.as_ref().filter(|(_, since_ms)| cx.now_ms - since_ms >= GIVE_UP_MS);
+        let blocking = self.blocking.as_ref().filter(|(_, since_ms)| cx.now - *since_ms >= GIVE_UP_MS);
         blocking.map(|(record, _)| record).or(self.unverifiable.as_ref())
     }
 
@@ -215,7 +210,7 @@ impl Repairs {
 
 impl RecordRepair {
     fn is_worth_waiting(&self, cx: &Context) -> bool {
-        cx.now_ms - self.since_ms < READ_WAIT_MS
+        cx.now - self.since_ms < READ_WAIT_MS
     }
 }
 

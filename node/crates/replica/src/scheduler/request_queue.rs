@@ -9,6 +9,7 @@
 //! If the caller disconnects meanwhile, we drop long polls and requests that add data, but keep results and renewals.
 
 use raftdeck_state_machine::Operation as _;
+use raftdeck_types::Uptime;
 
 use super::{
     context::Context,
@@ -35,7 +36,7 @@ pub(super) struct RequestQueue {
     gates: Gates,
     controls: Vec<(Ticket, Control)>,
     /// When this node lost track of the leader or started to transfer leadership.
-    leaderless_since_ms: Option<u64>,
+    leaderless_since_ms: Option<Uptime>,
 }
 
 /// The conditions that block requests. We call each a *gate*. An operation that is blocked by a closed gate is
@@ -142,14 +143,14 @@ impl RequestQueue {
 
     fn gates_now(&self, cx: &Context, delays_new_data: bool) -> Gates {
         let wait_ms = cx.settings.pacing.leader_wait_ms;
-        let awaits_leader = self.leaderless_since_ms.is_some_and(|since_ms| cx.now_ms - since_ms < wait_ms);
+        let awaits_leader = self.leaderless_since_ms.is_some_and(|since_ms| cx.now - since_ms < wait_ms);
         Gates { awaits_leader, delays_new_data: delays_new_data || is_log_backlogged(cx, 0) }
     }
 
     /// Records whether the group has a leader. Called after each round of the replica.
     pub(super) fn note_leader(&mut self, cx: &Context) {
         let is_leaderless = cx.raft().leader().is_none() || cx.raft().is_transferring();
-        self.leaderless_since_ms = is_leaderless.then(|| self.leaderless_since_ms.unwrap_or(cx.now_ms));
+        self.leaderless_since_ms = is_leaderless.then(|| self.leaderless_since_ms.unwrap_or(cx.now));
     }
 
     /// Returns whether [`RequestQueue::admit`] has work to do.
@@ -187,7 +188,7 @@ fn propose(cx: &mut Context, ticket: Ticket, proposal: Proposal<GroupOp>, preced
     cx.inputs.push(match proposal.wait {
         None => Input::Request(ticket, proposal.into_call()),
         Some(wait) => {
-            let mut ticks = wait.as_millis().div_ceil(cx.settings.tick_ms.into());
+            let mut ticks = wait.as_millis().div_ceil(cx.settings.tick_ms.0.into());
             // Don't let that tick shorten the wait. A one-tick wait stays: it signals that the client is stopping.
             if precedes_tick && ticks > 1 {
                 ticks += 1;

@@ -10,6 +10,7 @@
 use std::collections::BTreeMap;
 
 use raftdeck_raft::{Database, Index, NodeId, Term};
+use raftdeck_types::{Millis, Uptime};
 use tracing::{debug, info, warn};
 
 use super::{context::Context, message::Message, replacement::Reason, sending::Sending};
@@ -27,10 +28,10 @@ const REWRITE_AFTER_TIMEOUTS: u64 = 4 * ASK_EVERY_TIMEOUTS;
 
 /// Maximum pause between two attempts to rewrite. The pause starts short and grows with the age of the corruption, so
 /// that a node soon notices when a transient read error has ended.
-const REWRITE_PAUSE_MS_MAX: u64 = 600_000;
+const REWRITE_PAUSE_MS_MAX: Millis = Millis(600_000);
 
 /// How long a read error must last before a rewrite gives up the rows that cannot be read.
-const READ_ERROR_TIMEOUT_MS: u64 = 120_000;
+const READ_ERROR_TIMEOUT_MS: Millis = Millis(120_000);
 
 /// The follower's side of a resync.
 #[derive(Debug, Default)]
@@ -40,11 +41,11 @@ pub(super) struct Resync {
     /// A record that the peers could not repair so far.
     overdue: Option<Record>,
     /// When we last asked the leader. The time also identifies the request in the leader's grant.
-    asked_ms: Option<u64>,
+    asked_ms: Option<Uptime>,
     /// The term of the leader that has granted the last request.
     granted_in: Option<Term>,
-    rewrite_at_ms: Option<u64>,
-    first_rewrite_ms: Option<u64>,
+    rewrite_at_ms: Option<Uptime>,
+    first_rewrite_ms: Option<Uptime>,
 }
 
 impl Resync {
@@ -88,14 +89,14 @@ impl Resync {
     /// Returns the task that rewrites the corrupt database, once we have waited long enough for the leader's consent.
     pub(super) fn next_task(&mut self, cx: &Context) -> Option<StateTask> {
         self.corruption.as_ref()?;
-        let rewrite_at_ms = *self.rewrite_at_ms.get_or_insert(cx.now_ms + REWRITE_AFTER_TIMEOUTS * cx.election_ms());
-        if cx.now_ms < rewrite_at_ms {
+        let rewrite_at_ms = *self.rewrite_at_ms.get_or_insert(cx.now + REWRITE_AFTER_TIMEOUTS * cx.election_ms());
+        if cx.now < rewrite_at_ms {
             return None;
         }
         let mut live = Vec::new();
-        let age_ms = cx.now_ms - self.first_rewrite_ms.unwrap_or(cx.now_ms);
+        let age_ms = cx.now - self.first_rewrite_ms.unwrap_or(cx.now);
         if self.first_rewrite_ms.is_none() {
-            self.first_rewrite_ms = Some(cx.now_ms);
+            self.first_rewrite_ms = Some(cx.now);
         } else {
             // The digests of the live jobs let a rewrite get past their unreadable rows. Listing all jobs is slow, so
             // the first attempt skips it.
@@ -103,7 +104,7 @@ impl Resync {
                 live.extend(cx.replica.machine().service().jobs.live().map(|job| (job.id, job.digest())));
             }
             let pause_ms = (age_ms / 2).max(REWRITE_AFTER_TIMEOUTS * cx.election_ms()).min(REWRITE_PAUSE_MS_MAX);
-            self.rewrite_at_ms = Some(cx.now_ms + pause_ms);
+            self.rewrite_at_ms = Some(cx.now + pause_ms);
         }
         let accepts_read_errors = age_ms >= READ_ERROR_TIMEOUT_MS;
         Some(StateTask::Rewrite { bytes_max: cx.spare_disk_bytes(), live, accepts_read_errors })
@@ -117,7 +118,7 @@ impl Resync {
     }
 
     /// Records the leader's grant, unless it answers an outdated request.
-    pub(super) fn granted(&mut self, term: Term, asked_ms: u64) {
+    pub(super) fn granted(&mut self, term: Term, asked_ms: Uptime) {
         if self.asked_ms == Some(asked_ms) {
             self.granted_in = Some(term);
         }
@@ -131,9 +132,9 @@ impl Resync {
             return None;
         }
         let leader = cx.raft().leader()?;
-        if self.asked_ms.is_none_or(|asked_ms| cx.now_ms - asked_ms >= ASK_EVERY_TIMEOUTS * cx.election_ms()) {
-            self.asked_ms = Some(cx.now_ms);
-            cx.send(leader, &Message::ResyncWanted { asked_ms: cx.now_ms });
+        if self.asked_ms.is_none_or(|asked_ms| cx.now - asked_ms >= ASK_EVERY_TIMEOUTS * cx.election_ms()) {
+            self.asked_ms = Some(cx.now);
+            cx.send(leader, &Message::ResyncWanted { asked_ms: cx.now });
             return None;
         }
         (granted_in == Some(cx.raft().term())).then_some(Reason::Corrupt)
@@ -144,8 +145,8 @@ impl Resync {
 #[derive(Debug, Default)]
 pub(super) struct Grants {
     /// The time of each follower's last request, and the commit index at that time.
-    last_requests: BTreeMap<NodeId, (u64, Index)>,
-    granted_ms: BTreeMap<NodeId, u64>,
+    last_requests: BTreeMap<NodeId, (Uptime, Index)>,
+    granted_ms: BTreeMap<NodeId, Uptime>,
 }
 
 impl Grants {
@@ -157,7 +158,7 @@ impl Grants {
         cx: &mut Context,
         sending: &mut Sending,
         follower: NodeId,
-        asked_ms: u64,
+        asked_ms: Uptime,
     ) {
         let raft = cx.raft();
         // Only decide once we have committed an entry in our term, and no membership change is in progress.
@@ -167,8 +168,8 @@ impl Grants {
         if !cx.leads() || !is_settled {
             return;
         }
-        let is_recent = |at_ms: u64| cx.now_ms - at_ms < LOST_FOR_TIMEOUTS * cx.election_ms();
-        let previous = self.last_requests.insert(follower, (cx.now_ms, raft.commit()));
+        let is_recent = |at_ms: Uptime| cx.now - at_ms < LOST_FOR_TIMEOUTS * cx.election_ms();
+        let previous = self.last_requests.insert(follower, (cx.now, raft.commit()));
         let Some((_, committed)) = previous.filter(|(at_ms, _)| is_recent(*at_ms)) else { return };
         // A node counts towards the majority if it has stored everything up to `committed`, and has not recently been
         // allowed to resync itself.
@@ -188,7 +189,7 @@ impl Grants {
             return;
         }
         info!("{follower} may give up its replica and resync");
-        self.granted_ms.insert(follower, cx.now_ms);
+        self.granted_ms.insert(follower, cx.now);
         cx.send(follower, &Message::ResyncGranted { asked_ms });
     }
 }

@@ -10,6 +10,7 @@ use raftdeck_jobs::{Op, Trim};
 use raftdeck_raft::{GroupId, Index};
 use raftdeck_shared::{cluster::JobSettings, wire::MB};
 use raftdeck_state_machine::{Feature, LogFormat};
+use raftdeck_types::{LogTime, Millis, Uptime};
 use tracing::warn;
 
 use super::context::Context;
@@ -19,13 +20,13 @@ use crate::{
 };
 
 /// How long to wait before repeating a proposal, in case it was lost.
-pub(super) const REPEAT_AFTER_MS: u64 = 1_000;
+pub(super) const REPEAT_AFTER_MS: Millis = Millis(1_000);
 
 /// How long after a job's expiry an idle group writes an entry. One entry then serves all jobs of that time.
-const IDLE_DELAY_MS: u64 = 60_000;
+const IDLE_DELAY_MS: Millis = Millis(60_000);
 
 /// How long early deletions are reported after the most recent one.
-const REPORT_MS: u64 = 3_600_000;
+const REPORT_MS: Millis = Millis(3_600_000);
 
 /// Tracks which settings and deletions this replica still has to propose.
 #[derive(Debug, Default)]
@@ -34,7 +35,7 @@ pub(super) struct Retention {
     /// members' cluster files agree on. `None` after a configuration change.
     rule_inputs: Option<RuleInputs>,
     /// When to propose the agreement again, in case the proposal was lost.
-    agree_again_ms: Option<u64>,
+    agree_again_ms: Option<Uptime>,
     /// The expired jobs that the last write found, and the rules it used.
     expired: Option<(Expired, Arc<JobSettings>)>,
     early: EarlyDeletions,
@@ -44,7 +45,7 @@ pub(super) struct Retention {
 #[derive(Debug, Default)]
 struct EarlyDeletions {
     jobs: u64,
-    last_ms: u64,
+    last_ms: Uptime,
     /// The jobs of the last proposal. Each search finds them again until they are deleted.
     last_seqs: BTreeSet<u64>,
 }
@@ -65,20 +66,20 @@ impl Retention {
 
     /// Records the expired jobs that a write has found under `rules`.
     pub(super) fn record_expired(&mut self, cx: &mut Context, expired: Expired, rules: Arc<JobSettings>) {
-        cx.replica.set_retention_due(expired.next_ms.map(|next_ms| next_ms.saturating_add(IDLE_DELAY_MS)));
+        cx.replica.set_retention_due(expired.next_ms.map(|next_ms| next_ms + IDLE_DELAY_MS));
         self.expired = (!expired.expiries.is_empty()).then_some((expired, rules));
     }
 
-    pub(super) fn jobs_deleted_early(&self, now_ms: u64) -> u64 {
-        if now_ms - self.early.last_ms < REPORT_MS { self.early.jobs } else { 0 }
+    pub(super) fn jobs_deleted_early(&self, now: Uptime) -> u64 {
+        if now - self.early.last_ms < REPORT_MS { self.early.jobs } else { 0 }
     }
 
-    fn count_early(&mut self, seqs: BTreeSet<u64>, now_ms: u64) {
+    fn count_early(&mut self, seqs: BTreeSet<u64>, now: Uptime) {
         let new_jobs = seqs.difference(&self.early.last_seqs).count() as u64;
         if new_jobs > 0 {
             warn!("jobs.keep_finished_mb deletes {new_jobs} jobs of queues with their own retention");
-            let jobs = self.jobs_deleted_early(now_ms) + new_jobs;
-            self.early = EarlyDeletions { jobs, last_ms: now_ms, last_seqs: seqs };
+            let jobs = self.jobs_deleted_early(now) + new_jobs;
+            self.early = EarlyDeletions { jobs, last_ms: now, last_seqs: seqs };
         }
     }
 
@@ -89,8 +90,9 @@ impl Retention {
         if let Some((Expired { expiries, early_seqs, next_ms: _ }, rules)) = self.expired.take()
             && rules == cx.retention_rules
         {
-            self.count_early(early_seqs, cx.now_ms);
-            cx.inputs.push(Input::Request(Ticket::OWN, Call::of(Op::Trim(Trim { before_ms: 0, expiries }))));
+            self.count_early(early_seqs, cx.now);
+            cx.inputs
+                .push(Input::Request(Ticket::OWN, Call::of(Op::Trim(Trim { before_ms: LogTime::ZERO, expiries }))));
         }
         has_changed
     }
@@ -104,7 +106,7 @@ impl Retention {
             may_agree: cx.settings.group == GroupId::FIRST && cx.leads_with_all_entries(),
             membership: cx.raft().log().membership_index(),
         };
-        let is_repeat_due = self.agree_again_ms.is_some_and(|at_ms| cx.now_ms >= at_ms);
+        let is_repeat_due = self.agree_again_ms.is_some_and(|at_ms| cx.now >= at_ms);
         if self.rule_inputs == Some(rule_inputs) && !is_repeat_due {
             return false;
         }
@@ -115,7 +117,7 @@ impl Retention {
             ops.extend(agreement.settings.map(|settings| raftdeck_placement::Op::Agree(settings.to_toml())));
             ops.extend(agreement.files.map(raftdeck_placement::Op::RecordFiles));
         }
-        self.agree_again_ms = (!ops.is_empty()).then_some(cx.now_ms + REPEAT_AFTER_MS);
+        self.agree_again_ms = (!ops.is_empty()).then_some(cx.now + REPEAT_AFTER_MS);
         cx.replica.set_agreement(ops);
 
         let before = std::mem::replace(&mut cx.retention_rules, Arc::new(config.retention_of(cx.replica.machine())));

@@ -1,6 +1,7 @@
 //! One run of the scheduler: give the replica a round, check the health of the disk, and choose the next tasks.
 
 use raftdeck_raft::{Restart, SnapshotTask};
+use raftdeck_types::Uptime;
 
 use super::{
     Scheduler,
@@ -17,8 +18,8 @@ impl Scheduler {
     /// Lets the replica handle all queued inputs in one round, and starts the tasks that are due.
     ///
     /// `is_gone` reports whether a request's caller has disconnected. If so, that request gets no response.
-    pub fn run(&mut self, now_ms: u64, mut is_gone: impl FnMut(Ticket) -> bool) -> Output {
-        self.cx.now_ms = now_ms;
+    pub fn run(&mut self, now: Uptime, mut is_gone: impl FnMut(Ticket) -> bool) -> Output {
+        self.cx.now = now;
         let has_ticked = std::mem::take(&mut self.has_ticked);
         if self.replacement.is_none() {
             if self.retention.update(&mut self.cx) {
@@ -49,7 +50,7 @@ impl Scheduler {
             return;
         }
         cx.replica.keep_log(self.sending.log_hold(cx));
-        let effects = cx.replica.handle_for(cx.now_ms - self.replica_since_ms, cx.inputs.drain(..), is_gone);
+        let effects = cx.replica.handle_for(cx.now.to_replica(self.replica_since_ms), cx.inputs.drain(..), is_gone);
         // Only ask for another round if this one had new inputs or entries.
         self.may_wake = has_new_work && cx.replica.can_wake();
         self.requests.note_leader(cx);
@@ -121,7 +122,7 @@ impl Scheduler {
             Some("its certificate has expired")
         } else if self.handover.distance.is_distant() {
             Some("its links to a majority are slow")
-        } else if self.handover.api_reach.is_unreachable(self.cx.now_ms) {
+        } else if self.handover.api_reach.is_unreachable(self.cx.now) {
             Some("a majority cannot reach its api port")
         } else if !self.cx.leads() && self.cx.replica.has_apply_backlog() {
             // As leader, we could not answer until we caught up. An existing leader limits its backlog by backpressure.

@@ -19,6 +19,7 @@ use std::{
 
 use raftdeck_raft::{Chunk, Index, LogStart, NodeId, SnapshotId, SnapshotMeta};
 use raftdeck_shared::wire::MB;
+use raftdeck_types::{Millis, Uptime};
 use tracing::{debug, info, warn};
 
 use super::{context::Context, request::Answer, thawing::Thawing};
@@ -32,16 +33,16 @@ use crate::{
 };
 
 /// We thaw the database if no follower requests a chunk for this long.
-const UNUSED_MS: u64 = 15_000;
+const UNUSED_MS: Millis = Millis(15_000);
 
 /// Minimum pause before the next snapshot, after one failed or went unused.
-const RETRY_MS: u64 = 2_000;
+const RETRY_MS: Millis = Millis(2_000);
 
 /// The pause is also at least this multiple of the time the last snapshot took, so a stuck follower costs little CPU.
 const RETRY_FACTOR: u64 = 20;
 
 /// How long a backup and a snapshot wait for each other. Then we abandon the backup, whose caller can try another node.
-const BACKUP_WAIT_MS: u64 = UNUSED_MS + 5_000;
+const BACKUP_WAIT_MS: Millis = Millis(UNUSED_MS.0 + 5_000);
 
 /// A disk that seals more slowly than this counts as hanging.
 const SEALED_BYTES_PER_MS_MIN: u64 = 1_000;
@@ -64,19 +65,19 @@ pub(super) struct Sending {
     /// Set while the core waits for a snapshot at this index or later.
     wanted_index: Option<Index>,
     /// A backup that waits for the database, and since when.
-    backup: Option<(Ticket, u64)>,
+    backup: Option<(Ticket, Uptime)>,
     reads: VecDeque<FileTask>,
     /// The followers for which the last snapshot was made, until they answer an append.
     served: BTreeSet<NodeId>,
     /// The served followers that have needed another snapshot since.
     stuck: BTreeSet<NodeId>,
     /// When the followers that were served may get the next snapshot.
-    retry_at_ms: u64,
+    retry_at_ms: Uptime,
     /// The followers that are reading a snapshot or catching up from one, with the snapshot's index.
     catching_up: BTreeMap<NodeId, Index>,
-    pause_ms: u64,
+    pause_ms: Millis,
     /// When a seal last found every record intact.
-    sealed_ms: Option<u64>,
+    sealed_ms: Option<Uptime>,
     snapshot_bytes: u64,
     /// The size of the write-ahead log after the last write.
     wal_bytes: u64,
@@ -90,7 +91,7 @@ struct Frozen {
     start: LogStart,
     phase: Phase,
     /// When the database was frozen, sealed, or last read.
-    used_ms: u64,
+    used_ms: Uptime,
 }
 
 /// The stages of a freeze, in order.
@@ -112,16 +113,16 @@ impl Sending {
         if self.backup.is_some() {
             return Err(Refused::AskAgain("another backup of this node is under way".into()));
         }
-        self.backup = Some((ticket, cx.now_ms));
+        self.backup = Some((ticket, cx.now));
         Ok(())
     }
 
     /// Returns whether the database was found intact in the last `timeout_ms`. If not, starts a check by making a
     /// backup that nobody reads.
-    pub(super) fn check_database(&mut self, cx: &Context, timeout_ms: u64) -> bool {
-        let is_intact = self.sealed_ms.is_some_and(|at_ms| cx.now_ms - at_ms < timeout_ms);
+    pub(super) fn check_database(&mut self, cx: &Context, timeout_ms: Millis) -> bool {
+        let is_intact = self.sealed_ms.is_some_and(|at_ms| cx.now - at_ms < timeout_ms);
         if !is_intact && self.frozen.is_none() {
-            self.backup.get_or_insert((Ticket::OWN, cx.now_ms));
+            self.backup.get_or_insert((Ticket::OWN, cx.now));
         }
         is_intact
     }
@@ -152,14 +153,14 @@ impl Sending {
         }
         let backup = self.backup.take().map(|(ticket, _)| ticket);
         // A follower that has already been served a snapshot must wait until `retry_at_ms` for another.
-        let is_due = |follower| !self.served.contains(&follower) || (cx.now_ms >= self.retry_at_ms && !is_shrinking);
+        let is_due = |follower| !self.served.contains(&follower) || (cx.now >= self.retry_at_ms && !is_shrinking);
         let is_snapshot_due = self.wanted_index.is_some_and(|index| index <= cx.persisted) && lagging(cx).any(is_due);
         if backup.is_none() && !is_snapshot_due {
             return None;
         }
         // The start is only unknown if the replica lacks its state. That only happens for a backup, which ignores it.
         let start = cx.raft().log().start_at(cx.persisted).unwrap_or_default();
-        self.frozen = Some(Frozen { backup, start, phase: Phase::Freezing, used_ms: cx.now_ms });
+        self.frozen = Some(Frozen { backup, start, phase: Phase::Freezing, used_ms: cx.now });
         Some(StateTask::Freeze)
     }
 
@@ -176,7 +177,7 @@ impl Sending {
             frozen.phase = Phase::Sealing;
             return Some(FileTask::Seal);
         }
-        self.thawing.next_file_task(cx.now_ms, self.wal_bytes, cx.spare_disk_bytes()).or_else(|| self.reads.pop_front())
+        self.thawing.next_file_task(cx.now, self.wal_bytes, cx.spare_disk_bytes()).or_else(|| self.reads.pop_front())
     }
 
     pub(super) fn checkpointed(&mut self) {
@@ -192,9 +193,9 @@ impl Sending {
     pub(super) fn sealed(&mut self, cx: &mut Context, sealed: Arc<Sealed>) {
         // If the file was thawed meanwhile, the hash may cover a half-finished checkpoint. Ignore it.
         let Some(frozen) = self.frozen.as_mut().filter(|frozen| frozen.phase == Phase::Sealing) else { return };
-        let took_ms = cx.now_ms - frozen.used_ms;
-        frozen.used_ms = cx.now_ms;
-        self.sealed_ms = Some(cx.now_ms);
+        let took_ms = cx.now - frozen.used_ms;
+        frozen.used_ms = cx.now;
+        self.sealed_ms = Some(cx.now);
         frozen.phase = Phase::Sealed(Arc::clone(&sealed));
         if let Some(ticket) = frozen.backup {
             return cx.respond(ticket, Ok(Answer::Backup(sealed)));
@@ -219,11 +220,11 @@ impl Sending {
             return cx.inputs.push(Input::SnapshotLost(id));
         };
         if let Some(frozen) = &mut self.frozen {
-            frozen.used_ms = cx.now_ms;
+            frozen.used_ms = cx.now;
         }
         self.catching_up.insert(to, id.index);
         // After the last chunk, the follower needs time to verify the snapshot.
-        self.retry_at_ms = cx.now_ms + self.pause_ms;
+        self.retry_at_ms = cx.now + self.pause_ms;
         if self.reads.len() < READS_MAX {
             self.reads.push_back(FileTask::ReadChunk { to, sealed, offset });
         }
@@ -268,7 +269,7 @@ impl Sending {
 
     /// Times out waiting backups, and thaws the database if it is unused or has been frozen for too long.
     fn expire(&mut self, cx: &mut Context) {
-        if let Some((ticket, _)) = self.backup.take_if(|(_, since_ms)| cx.now_ms - *since_ms >= BACKUP_WAIT_MS) {
+        if let Some((ticket, _)) = self.backup.take_if(|(_, since_ms)| cx.now - *since_ms >= BACKUP_WAIT_MS) {
             cx.respond(
                 ticket,
                 Err(Refused::AskAgain("its state database is busy with a snapshot, or its disk hangs".into())),
@@ -290,14 +291,14 @@ impl Sending {
             // If we hold the only reference, the backup's caller has finished.
             if Arc::strong_count(sealed) == 1 {
                 self.thaw();
-            } else if cx.now_ms - used_ms >= BACKUP_WAIT_MS && lagging(cx).any(|node| !self.served.contains(&node)) {
+            } else if cx.now - *used_ms >= BACKUP_WAIT_MS && lagging(cx).any(|node| !self.served.contains(&node)) {
                 self.give_up(cx, Refused::AskAgain("a follower needs a snapshot".into()));
             }
         } else if sealed.id.index < cx.raft().log().archive().after() {
             self.give_up(cx, Refused::NotNow("more entries have arrived meanwhile than the log may keep".into()));
-        } else if cx.now_ms - used_ms >= UNUSED_MS || cx.raft().followers().all(|(_, view)| !view.needs_snapshot) {
+        } else if cx.now - *used_ms >= UNUSED_MS || cx.raft().followers().all(|(_, view)| !view.needs_snapshot) {
             debug!("no follower reads the snapshot as of {}", sealed.id.index);
-            self.retry_at_ms = self.retry_at_ms.max(cx.now_ms + RETRY_MS);
+            self.retry_at_ms = self.retry_at_ms.max(cx.now + RETRY_MS);
             cx.inputs.push(Input::SnapshotLost(sealed.id));
             self.thaw();
         }
@@ -308,10 +309,10 @@ impl Sending {
         let Some(Frozen { backup: Some(ticket), phase, used_ms, .. }) = &mut self.frozen else { return };
         let limit_ms = match phase {
             Phase::Freezing => BACKUP_WAIT_MS,
-            Phase::Unsealed | Phase::Sealing => BACKUP_WAIT_MS + self.snapshot_bytes / SEALED_BYTES_PER_MS_MIN,
+            Phase::Unsealed | Phase::Sealing => BACKUP_WAIT_MS + Millis(self.snapshot_bytes / SEALED_BYTES_PER_MS_MIN),
             Phase::Sealed(_) => return,
         };
-        if cx.now_ms - *used_ms >= limit_ms {
+        if cx.now - *used_ms >= limit_ms {
             cx.respond(std::mem::replace(ticket, Ticket::OWN), Err(Refused::AskAgain("its disk hangs".into())));
         }
     }
@@ -321,7 +322,7 @@ impl Sending {
     }
 
     pub(super) fn is_checkpoint_hanging(&self, cx: &Context) -> bool {
-        self.thawing.hangs(cx.now_ms)
+        self.thawing.hangs(cx.now)
     }
 
     pub(super) fn is_frozen(&self) -> bool {
@@ -375,15 +376,15 @@ impl Sending {
             (Some(_), Phase::Sealed(_)) => {}
             (Some(ticket), _) => cx.respond(ticket, Err(why)),
             (None, Phase::Sealed(sealed)) => cx.inputs.push(Input::SnapshotLost(sealed.id)),
-            (None, _) => self.delay_next_snapshot(cx, cx.now_ms - used_ms),
+            (None, _) => self.delay_next_snapshot(cx, cx.now - used_ms),
         }
     }
 
     /// Marks the lagging followers as served, and delays their next snapshot in proportion to how long this one took.
-    fn delay_next_snapshot(&mut self, cx: &Context, took_ms: u64) {
+    fn delay_next_snapshot(&mut self, cx: &Context, took_ms: Millis) {
         self.served.extend(lagging(cx));
         self.pause_ms = RETRY_MS.max(RETRY_FACTOR * took_ms);
-        self.retry_at_ms = cx.now_ms + self.pause_ms;
+        self.retry_at_ms = cx.now + self.pause_ms;
     }
 
     fn thaw(&mut self) -> Option<Frozen> {

@@ -2,6 +2,7 @@
 
 use raftdeck_placement::Reconciler;
 use raftdeck_raft::{Config, GroupId};
+use raftdeck_types::Millis;
 
 use super::{budget::Budget, rollback::RollbackAlarm, space::SnapshotGate};
 use crate::{
@@ -15,7 +16,7 @@ pub struct Settings {
     pub group: GroupId,
     pub has_other_groups: bool,
     pub raft: Config,
-    pub tick_ms: u64,
+    pub tick_ms: Millis,
     pub compaction: LogCompaction,
     pub guard: Guard,
     /// If `None`, the default retention applies to finished jobs.
@@ -40,9 +41,9 @@ pub struct Pacing {
     pub batches: bool,
     /// How long requests wait for a new leader. A healthy cluster elects one sooner. If this node is cut off, its
     /// clients should try another node.
-    pub leader_wait_ms: u64,
+    pub leader_wait_ms: Millis,
     /// The pause between two writes of the state database.
-    pub write_every_ms: u64,
+    pub write_every_ms: Millis,
     /// This replica's share of the scrubbing rate. 0 turns scrubbing off.
     pub scrub_bytes_per_s: u64,
 }
@@ -50,17 +51,17 @@ pub struct Pacing {
 impl Pacing {
     /// The pacing of a server with the default timing, without scrubbing.
     pub const DEFAULT: Pacing =
-        Pacing { batches: true, leader_wait_ms: 200, write_every_ms: 250, scrub_bytes_per_s: 0 };
+        Pacing { batches: true, leader_wait_ms: Millis(200), write_every_ms: Millis(250), scrub_bytes_per_s: 0 };
 
     /// No pause between two writes is longer, since a restart must apply again what was not written.
-    pub const WRITE_EVERY_MS_MAX: u64 = 1_000;
+    pub const WRITE_EVERY_MS_MAX: Millis = Millis(1_000);
 
     /// Returns the pause between two writes of each state database, on a node with this many replicas.
     ///
     /// A write has a fixed cost, and the replicas share the node's requests. With many replicas, each therefore waits
     /// longer. Large changes are still written at once.
     #[must_use]
-    pub fn write_every_ms(replicas: u64) -> u64 {
-        (Pacing::DEFAULT.write_every_ms * replicas).min(Pacing::WRITE_EVERY_MS_MAX)
+    pub fn write_every_ms(replicas: u64) -> Millis {
+        (replicas * Pacing::DEFAULT.write_every_ms).min(Pacing::WRITE_EVERY_MS_MAX)
     }
 }

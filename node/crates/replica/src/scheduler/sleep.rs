@@ -6,6 +6,8 @@
 //! Timeouts of a second or more, such as those of snapshots and repairs, need no deadline here. Heartbeats wake every
 //! member of a group, and each run checks those timeouts.
 
+use raftdeck_types::Uptime;
+
 use super::Scheduler;
 
 impl Scheduler {
@@ -21,9 +23,8 @@ impl Scheduler {
             return 1;
         }
         let tick_ms = self.cx.settings.tick_ms;
-        let replica_ticks = self.cx.replica.ticks_until_due(self.cx.now_ms - self.replica_since_ms, tick_ms);
-        let state_task_ticks =
-            self.state_task_due_ms().map(|due_ms| due_ms.saturating_sub(self.cx.now_ms).div_ceil(tick_ms));
+        let replica_ticks = self.cx.replica.ticks_until_due(self.cx.now.to_replica(self.replica_since_ms), tick_ms);
+        let state_task_ticks = self.state_task_due_ms().map(|due_ms| (due_ms - self.cx.now).div_ceil(tick_ms));
         replica_ticks.into_iter().chain(state_task_ticks).fold(core_ticks, u64::min).max(1)
     }
 
@@ -61,7 +62,7 @@ impl Scheduler {
     }
 
     /// Returns when the next state database task is due. `None` while a task runs, because its end wakes the host.
-    fn state_task_due_ms(&self) -> Option<u64> {
+    fn state_task_due_ms(&self) -> Option<Uptime> {
         if self.is_state_busy() {
             return None;
         }

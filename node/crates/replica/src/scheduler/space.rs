@@ -20,6 +20,7 @@ use std::sync::{
 use raftdeck_raft::{Append, Body, Entry, EntryKind, Index};
 use raftdeck_shared::wire::DiskSpace;
 use raftdeck_state_machine::Operation as _;
+use raftdeck_types::Uptime;
 use tracing::warn;
 
 use super::{context::Context, message::Message};
@@ -72,10 +73,10 @@ struct Dropping {
     /// The space that the last append would have taken.
     needed_bytes: u64,
     /// When the leader is next asked for the size of its state.
-    ask_at_ms: u64,
+    ask_at_ms: Uptime,
     /// The leader's commit index, and when it last changed.
     commit: Index,
-    commit_since_ms: u64,
+    commit_since_ms: Uptime,
 }
 
 impl SpaceGuard {
@@ -98,34 +99,29 @@ impl SpaceGuard {
         if will_be_rejected || !new.any(adds_data) {
             return false;
         }
-        let now_ms = cx.now_ms;
+        let now = cx.now;
         let dropping = self.dropping.get_or_insert_with(|| {
             warn!("stores no new data until it has disk space again: {}", cx.disk);
-            Dropping {
-                needed_bytes: 0,
-                ask_at_ms: now_ms + cx.election_ms(),
-                commit: append.commit,
-                commit_since_ms: now_ms,
-            }
+            Dropping { needed_bytes: 0, ask_at_ms: now + cx.election_ms(), commit: append.commit, commit_since_ms: now }
         });
         if dropping.commit != append.commit {
             dropping.commit = append.commit;
-            dropping.commit_since_ms = now_ms;
+            dropping.commit_since_ms = now;
         }
         // If the commit is stuck, accept entries that the leader admitted before it knew that we are full. Otherwise
         // they would block the purge that follows them.
         let is_pending = append.entries.last().is_some_and(|last| last.index > append.commit);
-        if is_pending && now_ms - dropping.commit_since_ms >= cx.election_ms() {
+        if is_pending && now - dropping.commit_since_ms >= cx.election_ms() {
             self.dropping = None;
             return false;
         }
         dropping.needed_bytes = needed_bytes(cx, append);
         // If we lack committed entries, periodically ask for the size of the leader's state. A snapshot may fit.
-        if now_ms >= dropping.ask_at_ms
+        if now >= dropping.ask_at_ms
             && append.commit > log.last().0
             && let Some(leader) = cx.raft().leader()
         {
-            dropping.ask_at_ms = now_ms + cx.election_ms();
+            dropping.ask_at_ms = now + cx.election_ms();
             cx.send(leader, &Message::SizeWanted);
         }
         true

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use raftdeck_raft::Index;
+use raftdeck_types::{Millis, Uptime};
 
 use super::{
     Pacing,
@@ -18,7 +19,7 @@ use crate::{
 };
 
 /// The pause between two steps of a large deletion, which lets client reads use the database.
-const DELETION_PAUSE_MS: u64 = 30;
+const DELETION_PAUSE_MS: Millis = Millis(30);
 
 /// Changes of this size are written at the next tick, because a larger flush would delay commits on the same disk.
 const EARLY_WRITE_BYTES: usize = 256 << 10;
@@ -35,11 +36,11 @@ const CHURN_INTERVAL_FACTOR: u64 = 4;
 #[derive(Debug, Default)]
 pub(super) struct StateWrites {
     /// When the last write began.
-    last_write_ms: u64,
+    last_write_ms: Uptime,
     /// The [`churn_jobs`] of the last write.
     churn_jobs: usize,
     /// When to continue a deletion that has not fitted into the last write.
-    continue_at_ms: Option<u64>,
+    continue_at_ms: Option<Uptime>,
     /// A backup waits until this entry is written.
     awaited: Index,
     /// Whether a write has been due since startup. The first write resumes deletions left over from the last process.
@@ -55,13 +56,13 @@ pub(super) struct StateWrites {
 
 impl StateWrites {
     /// The end of the pause after the last write.
-    fn due_ms(&self, cx: &Context) -> u64 {
+    fn due_ms(&self, cx: &Context) -> Uptime {
         if cx.persisted < self.awaited && self.awaited <= Index(cx.replica.machine().applied()) {
             return self.last_write_ms;
         }
         let factor = if self.churn_jobs >= CHURN_JOBS_MIN { CHURN_INTERVAL_FACTOR } else { 1 };
         let pause_ms = (factor * cx.settings.pacing.write_every_ms).min(Pacing::WRITE_EVERY_MS_MAX);
-        (self.last_write_ms + pause_ms).min(self.continue_at_ms.unwrap_or(u64::MAX))
+        (self.last_write_ms + pause_ms).min(self.continue_at_ms.unwrap_or(Uptime::MAX))
     }
 
     /// Whether the changes are so large that the next tick writes them, without waiting for the end of the pause.
@@ -71,20 +72,20 @@ impl StateWrites {
     }
 
     /// When the next write is due; `None` if there is nothing to write or delete.
-    pub(super) fn next_due_ms(&self, cx: &Context) -> Option<u64> {
+    pub(super) fn next_due_ms(&self, cx: &Context) -> Option<Uptime> {
         let has_changes = Index(cx.replica.machine().applied()) > cx.persisted;
         if !cx.condition().can_use_database() || (!has_changes && self.continue_at_ms.is_none()) {
             return None;
         }
-        Some(if self.has_large_changes(cx) { cx.now_ms } else { self.due_ms(cx) })
+        Some(if self.has_large_changes(cx) { cx.now } else { self.due_ms(cx) })
     }
 
     /// Returns the next write, if one is due and there is something to write or delete.
     pub(super) fn next_task(&mut self, cx: &mut Context, has_ticked: bool) -> Option<StateTask> {
         let due_ms = self.due_ms(cx);
         // A write is due at a tick. If the database was busy at that tick, it is due as soon as the database is free.
-        let delay_ms = if has_ticked { 0 } else { 2 * cx.settings.tick_ms };
-        let is_due = cx.now_ms >= due_ms + delay_ms;
+        let delay_ms = if has_ticked { Millis::ZERO } else { 2 * cx.settings.tick_ms };
+        let is_due = cx.now >= due_ms + delay_ms;
         let is_large = has_ticked && self.has_large_changes(cx);
         if !cx.condition().can_use_database() || !(is_due || is_large || cx.replica.is_state_behind()) {
             return None;
@@ -93,7 +94,7 @@ impl StateWrites {
         if changes.is_none() && !is_due {
             return None;
         }
-        self.last_write_ms = cx.now_ms;
+        self.last_write_ms = cx.now;
         self.churn_jobs = changes.as_deref().map_or(0, |(changes, _)| churn_jobs(changes));
         // Retention uses log time, so no more jobs expire without a new entry. If the disk is low, we return all free
         // pages. We also do so for a stuck follower, which may lack room for a snapshot that includes free pages.
@@ -125,7 +126,7 @@ impl StateWrites {
         self.is_shrinking = has_more;
         // Check again later: the entry that deletes expired jobs may be lost, and an idle group would not notice.
         let pause_ms = if has_more { DELETION_PAUSE_MS } else { REPEAT_AFTER_MS };
-        self.continue_at_ms = (has_more || has_expired_jobs).then_some(cx.now_ms + pause_ms);
+        self.continue_at_ms = (has_more || has_expired_jobs).then_some(cx.now + pause_ms);
         if let Some(changes) = changes {
             assert!(Index(changes.applied) > cx.persisted, "a write has moved the state database to an older index");
             cx.replica.persisted(changes);

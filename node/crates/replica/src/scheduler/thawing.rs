@@ -4,13 +4,15 @@
 //!
 //! Invariant: the file is not frozen again or replaced during the checkpoint, because that task has it open.
 
+use raftdeck_types::{Millis, Uptime};
+
 use crate::storage::tasks::{FileTask, StateTask};
 
 /// Data written during the checkpoint is stored three times: in the Raft log, the write-ahead log and the file.
 const COPIES_OF_NEW_DATA: u64 = 3;
 
 /// A checkpoint counts as hanging if it takes this much longer than copying at the minimum rate.
-const HANGING_MS: u64 = 15_000;
+const HANGING_MS: Millis = Millis(15_000);
 const COPIED_BYTES_PER_MS_MIN: u64 = 10_000;
 
 /// The stages of ending a freeze, in order.
@@ -22,7 +24,7 @@ pub(super) enum Thawing {
     /// Writes wait while the write-ahead log exceeds `wal_bytes_max`, to leave enough space for the checkpoint.
     Checkpointing {
         wal_bytes_max: u64,
-        deadline_ms: u64,
+        deadline_ms: Uptime,
     },
     ThawDue,
 }
@@ -49,12 +51,12 @@ impl Thawing {
         matches!(self, Thawing::Checkpointing { wal_bytes_max, .. } if wal_bytes > *wal_bytes_max)
     }
 
-    pub(super) fn hangs(&self, now_ms: u64) -> bool {
-        matches!(self, Thawing::Checkpointing { deadline_ms, .. } if now_ms > *deadline_ms)
+    pub(super) fn hangs(&self, now: Uptime) -> bool {
+        matches!(self, Thawing::Checkpointing { deadline_ms, .. } if now > *deadline_ms)
     }
 
     /// Starts the checkpoint if it is due.
-    pub(super) fn next_file_task(&mut self, now_ms: u64, wal_bytes: u64, spare_disk_bytes: u64) -> Option<FileTask> {
+    pub(super) fn next_file_task(&mut self, now: Uptime, wal_bytes: u64, spare_disk_bytes: u64) -> Option<FileTask> {
         if *self != Thawing::CheckpointDue {
             return None;
         }
@@ -62,7 +64,7 @@ impl Thawing {
         let new_bytes_max = spare_disk_bytes.saturating_sub(wal_bytes) / COPIES_OF_NEW_DATA;
         *self = Thawing::Checkpointing {
             wal_bytes_max: wal_bytes + new_bytes_max,
-            deadline_ms: now_ms + HANGING_MS + wal_bytes / COPIED_BYTES_PER_MS_MIN,
+            deadline_ms: now + HANGING_MS + Millis(wal_bytes / COPIED_BYTES_PER_MS_MIN),
         };
         Some(FileTask::Checkpoint)
     }

@@ -8,11 +8,12 @@
 use std::io;
 
 use raftdeck_raft::{Flushed, Index, NodeId, StorageId, Term, Witnessed};
+use raftdeck_types::Millis;
 
 use super::{Files, WITNESSED};
 
 /// The minimum interval between two writes of the file.
-pub const WRITTEN_EVERY_MS: u64 = 1_000;
+pub const WRITTEN_EVERY_MS: Millis = Millis(1_000);
 
 /// A record holds the group's position, the peer, its storage id (two numbers), the term and the index. Padding and a
 /// checksum follow. The size divides that of a sector, so a torn write never splits a record.

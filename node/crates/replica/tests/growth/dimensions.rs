@@ -4,6 +4,7 @@ use raftdeck_jobs::{limits::STEP_MOVES_MAX, *};
 use raftdeck_keys::{Action, LeaseId, Op as KeyOp, Put};
 use raftdeck_replica::group::{self};
 use raftdeck_state_machine::SessionOwner;
+use raftdeck_types::{Millis, WallTime};
 use raftdeck_users::{
     Certificate, CertificateKind, Grant, Role,
     audit::{Note, Trail},
@@ -116,7 +117,7 @@ fn waiting_jobs(log: &mut Log, size: usize) {
 }
 
 fn jobs_that_come_due_together(log: &mut Log, size: usize) {
-    log.submit_plain(size, |_| NewJob { delay_ms: 1, ..job() });
+    log.submit_plain(size, |_| NewJob { delay_ms: Millis(1), ..job() });
     log.passed_ms += 1;
 }
 
@@ -131,7 +132,7 @@ fn failed_jobs(log: &mut Log, size: usize) {
         job: job.id,
         token: job.token,
         error: "e".repeat(3000),
-        retry_after_ms: Some(HOUR_MS),
+        retry_after_ms: Some(Millis(HOUR_MS)),
         non_retryable: false,
     };
     let failures = log.claim(claim(size)).iter().map(failure).collect();
@@ -151,7 +152,7 @@ fn queues(log: &mut Log, size: usize) {
 }
 
 fn queues_with_delayed_jobs(log: &mut Log, size: usize) {
-    log.submit_plain(size, |n| NewJob { queue: long_name(n), delay_ms: HOUR_MS, ..job() });
+    log.submit_plain(size, |n| NewJob { queue: long_name(n), delay_ms: Millis(HOUR_MS), ..job() });
 }
 
 fn idle_queues(log: &mut Log, size: usize) {
@@ -195,7 +196,7 @@ fn keys_that_get_a_rate(log: &mut Log, size: usize) {
     ordering_keys(log, size);
     log.limit(
         "default",
-        QueueLimits { rate_per_key: Some(Rate { jobs: 5, period_ms: HOUR_MS }), ..QueueLimits::default() },
+        QueueLimits { rate_per_key: Some(Rate { jobs: 5, period_ms: Millis(HOUR_MS) }), ..QueueLimits::default() },
     );
     log.claim(claim(size / 10));
 }
@@ -212,7 +213,7 @@ fn unique_jobs(log: &mut Log, size: usize) {
 }
 
 fn unique_periods(log: &mut Log, size: usize) {
-    let until = Until::Time { period_ms: HOUR_MS };
+    let until = Until::Time { period_ms: Millis(HOUR_MS) };
     log.submit_with(size, |n| JobOption::Unique(Unique { key: long_name(n), until, if_exists: IfExists::Return }));
     log.finish(size);
 }
@@ -284,8 +285,8 @@ fn schedules(log: &mut Log, size: usize) {
             job: job(),
             overlap: Overlap::default(),
             catch_up: CatchUp::default(),
-            catch_up_ms: HOUR_MS,
-            jitter_ms: 0,
+            catch_up_ms: Millis(HOUR_MS),
+            jitter_ms: Millis::ZERO,
             start_ms: None,
             end_ms: None,
             extras: Extras::default(),
@@ -306,7 +307,7 @@ fn users(log: &mut Log, size: usize) {
         }));
         log.call(group::Call::of(Op::Submit(Submit::of(vec![job()]))).by(&user));
         let kind = CertificateKind::Client { role: Role::Worker, issuer: 1 };
-        let change = raftdeck_users::Change::RecordCertificate(Certificate { kind, expires_ms: u64::MAX });
+        let change = raftdeck_users::Change::RecordCertificate(Certificate { kind, expires_ms: WallTime::MAX });
         log.call(group::Call::of(group::GroupOp::Users(Box::new(raftdeck_users::Op { user: user.clone(), change }))));
         for change in [raftdeck_users::Change::Disable, raftdeck_users::Change::Retire] {
             let op = raftdeck_users::Op { user: format!("{user}.removed").into(), change };

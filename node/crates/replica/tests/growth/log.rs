@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use raftdeck_jobs::{Ack, Acks, Claim, ClaimedJob, JobOption, Name, NewJob, Op, QueueLimits, Reply, SetLimits, Submit};
 use raftdeck_replica::group::{self, Command, Machine};
 use raftdeck_state_machine::LogFormat;
+use raftdeck_types::{Millis, Stamp};
 
 pub(crate) const HOUR_MS: u64 = 3_600_000;
 const START_MS: u64 = 1_800_000_000_000;
@@ -37,7 +38,7 @@ pub(crate) fn claim(max_jobs: usize) -> Claim {
         queues: Vec::new(),
         handlers,
         max_jobs: max_jobs as u32,
-        lease_ms: HOUR_MS,
+        lease_ms: Millis(HOUR_MS),
         round_robin: false,
     }
 }
@@ -52,7 +53,7 @@ impl Log {
     }
 
     pub(crate) fn call(&mut self, call: group::Call) -> group::Reply {
-        let command = Command::of_call(START_MS + self.passed_ms, call);
+        let command = Command::of_call(Stamp(START_MS + self.passed_ms), call);
         let reply = self.machine.apply(self.machine.applied() + 1, &command).answers.remove(0).reply;
         if let group::Reply::Jobs(reply) = &reply {
             assert_eq!(reply.refusal(), None);

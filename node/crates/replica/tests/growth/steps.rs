@@ -5,6 +5,7 @@ use std::{hint::black_box, iter::empty};
 use raftdeck_jobs::{Claim, NewJob, Op, PauseQueue, QueueLimits, Register, Submit, WaitingClaims};
 use raftdeck_keys::{Action, Put};
 use raftdeck_state_machine::{Service as _, SessionOwner, visits};
+use raftdeck_types::LogTime;
 
 use crate::log::{Log, claim, job};
 
@@ -51,5 +52,5 @@ fn decide(log: &mut Log) {
         waiting.insert(number, &op, false);
     }
     assert_eq!(state.jobs.choose_waiting(&waiting, empty(), empty()).len(), 1);
-    black_box((state.next_due_ms(), log.machine.overhead_bytes(), state.jobs.statistics("probe", 0, 10)));
+    black_box((state.next_due_ms(), log.machine.overhead_bytes(), state.jobs.statistics("probe", LogTime::ZERO, 10)));
 }

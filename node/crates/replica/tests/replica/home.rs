@@ -10,6 +10,7 @@ use raftdeck_replica::{
 };
 use raftdeck_state_machine::Call;
 use raftdeck_test_support::directory::TestDirectory;
+use raftdeck_types::Stamp;
 
 pub(crate) fn identity(node: u64) -> Identity {
     Identity { cluster_id: "test".into(), node: NodeId(node) }
@@ -67,7 +68,7 @@ impl Home {
 
 pub(crate) fn command(text: &str) -> EntryKind {
     let job = NewJob { handler: "echo".into(), payload: text.to_owned().into(), ..NewJob::default() };
-    EntryKind::Command(Command::of(1, Op::Submit(Submit::of(vec![job])), None).encode())
+    EntryKind::Command(Command::of(Stamp(1), Op::Submit(Submit::of(vec![job])), None).encode())
 }
 
 pub(crate) fn entry(index: u64, term: u64) -> Entry {
@@ -122,7 +123,7 @@ pub(crate) fn finish_jobs(opened: &mut Opened, count: u64) {
 /// Like [`finish_jobs`], for these jobs.
 pub(crate) fn finish(opened: &mut Opened, jobs: Vec<NewJob>) {
     let count = jobs.len() as u64;
-    let mut command = Command::of(1, Op::Submit(Submit::of(jobs)), None);
+    let mut command = Command::of(Stamp(1), Op::Submit(Submit::of(jobs)), None);
     command.calls.extend((1..=count).map(|job| Call::of(Op::Cancel(Cancel { job: JobId(job) }))));
     let _ = opened.machine.apply(1, &command);
     let changes = opened.machine.take_changes();

@@ -13,6 +13,7 @@ use raftdeck_replica::{
     },
 };
 use raftdeck_shared::{cluster::ClusterFile, wire::DiskSpace};
+use raftdeck_types::{LogTime, Millis, Uptime};
 
 pub(crate) const DISK: DiskSpace = DiskSpace { free_bytes: 1 << 20, limit_bytes: 0 };
 
@@ -23,7 +24,7 @@ pub(crate) fn settings(members: Membership, compaction: LogCompaction) -> Settin
         group: GroupId::FIRST,
         has_other_groups: false,
         raft: Config::new(NodeId(1), StorageId(1), members, 1),
-        tick_ms: 10,
+        tick_ms: Millis(10),
         compaction,
         config: None,
         guard: Guard::new([], &Default::default()),
@@ -64,7 +65,7 @@ impl<F: Files> Host<F> {
             responses: BTreeMap::new(),
         };
         while host.scheduler.replica().raft().role() != RoleKind::Leader {
-            host.scheduler.tick(1, false, 1, DISK);
+            host.scheduler.tick(1, false, LogTime(1), DISK);
             host.run();
         }
         host.end_state_tasks();
@@ -72,13 +73,13 @@ impl<F: Files> Host<F> {
     }
 
     pub(crate) fn run(&mut self) {
-        let output = self.scheduler.run(self.now_ms, |ticket| Some(ticket) == self.gone);
+        let output = self.scheduler.run(Uptime(self.now_ms), |ticket| Some(ticket) == self.gone);
         self.responses.extend(output.responses);
         for task in output.tasks {
             match task {
                 Task::Log(LogTask::Append(writes)) => {
                     let last = self.opened.log_store.append(&mut self.opened.log, &writes).unwrap();
-                    self.scheduler.finished(self.now_ms, Done::Log(LogDone::Appended(last)));
+                    self.scheduler.finished(Uptime(self.now_ms), Done::Log(LogDone::Appended(last)));
                 }
                 Task::Log(other) => panic!("a single node does not {other:?}"),
                 Task::State(task) => self.state_task = Some(task),
@@ -101,7 +102,7 @@ impl<F: Files> Host<F> {
     }
 
     pub(crate) fn finished(&mut self, done: Done) {
-        self.scheduler.finished(self.now_ms, done);
+        self.scheduler.finished(Uptime(self.now_ms), done);
         self.run();
     }
 

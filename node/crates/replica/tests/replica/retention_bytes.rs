@@ -11,6 +11,7 @@ use raftdeck_replica::{
 };
 use raftdeck_shared::cluster::{ClusterFile, QueueSettings, RetentionScope};
 use raftdeck_state_machine::{Feature, LogFormat};
+use raftdeck_types::{LogTime, Millis, Stamp};
 
 use crate::{Host, home::Home, host::DISK, host_in};
 
@@ -53,7 +54,7 @@ fn claim(queue: &str) -> Proposal {
         queues: vec![queue.into()],
         handlers: vec!["echo".into()],
         max_jobs: 1,
-        lease_ms: 60_000,
+        lease_ms: Millis(60_000),
         round_robin: false,
     }))
 }
@@ -88,7 +89,7 @@ fn run_jobs(host: &mut Host, count: usize, queue: &str, end: End) -> Vec<JobId> 
 fn pass(host: &mut Host, step_ms: u64, steps: usize) {
     for _ in 0..steps {
         host.now_ms += step_ms;
-        host.scheduler.tick(1, false, host.now_ms, DISK);
+        host.scheduler.tick(1, false, LogTime(host.now_ms), DISK);
         host.run();
         host.end_state_tasks();
     }
@@ -172,8 +173,12 @@ fn a_held_group_claims_schedules_and_deletes_nothing() {
     let host = &mut bounded_host(&home);
     let state_of = |host: &Host, job| host.scheduler.replica().machine().service().jobs.job(JobId(job)).unwrap().state;
     host.ask(Proposal::of(raftdeck_placement::Op::Hold(true)).into());
-    let jobs =
-        [0, 1].map(|delay_ms| NewJob { handler: "echo".into(), queue: "due".into(), delay_ms, ..NewJob::default() });
+    let jobs = [0, 1].map(|delay_ms| NewJob {
+        handler: "echo".into(),
+        queue: "due".into(),
+        delay_ms: Millis(delay_ms),
+        ..NewJob::default()
+    });
     host.ask(Proposal::of(Op::Submit(Submit::of(jobs.into()))).into());
     host.ask(claim("due").into());
     host.ask(Proposal::of(Op::Tick).into());
@@ -198,7 +203,7 @@ fn only_a_new_log_has_a_bound_by_default() {
     for (before, is_new) in [(vec![submit()], true), (vec![upgrade(6)], false), (vec![submit(), cancel], false)] {
         let mut machine = Machine::new();
         for op in before.into_iter().chain([upgrade(7)]) {
-            machine.apply(machine.applied() + 1, &Command::of(1, op, None));
+            machine.apply(machine.applied() + 1, &Command::of(Stamp(1), op, None));
         }
         assert_eq!(machine.began_with(Feature::RetentionBytes), is_new);
     }

@@ -8,6 +8,7 @@ use raftdeck_jobs::{
 };
 use raftdeck_replica::group::{self, Command, GroupOp, Machine};
 use raftdeck_state_machine::{LogFormat, Service as _};
+use raftdeck_types::{LogTime, Millis, Stamp};
 
 const MINUTE_MS: u64 = 60_000;
 const HOUR_MS: u64 = 60 * MINUTE_MS;
@@ -32,7 +33,7 @@ impl Log {
 
     fn apply(&mut self, op: impl Into<GroupOp>) -> group::Reply {
         let elapsed_ms = Some(std::mem::take(&mut self.elapsed_ms));
-        let command = Command { elapsed_ms, ..Command::of(self.stamp_ms, op, None) };
+        let command = Command { elapsed_ms: elapsed_ms.map(Millis), ..Command::of(Stamp(self.stamp_ms), op, None) };
         let command = Command::decode(&command.encode()).unwrap();
         self.machine.apply(self.machine.applied() + 1, &command).answers.remove(0).reply
     }
@@ -44,7 +45,7 @@ impl Log {
             self.machine.persisted(&changes);
             self.machine.evict(&changes, 0);
             self.apply(Op::Tick);
-            if self.machine.service().next_due_ms().is_none_or(|due_ms| due_ms > self.machine.now_ms()) {
+            if self.machine.service().next_due_ms().is_none_or(|due_ms| due_ms > self.machine.now()) {
                 return ticks;
             }
         }
@@ -62,7 +63,7 @@ impl Log {
     }
 
     fn step_back(&mut self, ms: u64) -> u32 {
-        self.apply(GroupOp::Rewind(self.machine.stamp_offset_ms() + ms));
+        self.apply(GroupOp::Rewind(self.machine.stamp_offset_ms() + Millis(ms)));
         self.settle()
     }
 
@@ -84,7 +85,7 @@ impl Log {
             queues: Vec::new(),
             handlers,
             max_jobs: 1,
-            lease_ms: DAY_MS,
+            lease_ms: Millis(DAY_MS),
             round_robin: false,
         };
         match self.apply(Op::Claim(claim)) {
@@ -99,7 +100,7 @@ impl Log {
 
     /// Returns how long a job still has to wait.
     fn left_ms(&self, id: JobId) -> u64 {
-        self.job(id).run_at_ms - self.machine.now_ms()
+        (self.job(id).run_at_ms - self.machine.now()).0
     }
 
     fn schedule(&mut self, expression: &str) {
@@ -111,8 +112,8 @@ impl Log {
             job: job(),
             overlap: Overlap::Allow,
             catch_up: CatchUp::Last,
-            catch_up_ms: HOUR_MS,
-            jitter_ms: 0,
+            catch_up_ms: Millis(HOUR_MS),
+            jitter_ms: Millis::ZERO,
             start_ms: None,
             end_ms: None,
             extras: Default::default(),
@@ -123,7 +124,7 @@ impl Log {
     /// Returns the time after midnight, in units of `unit_ms`, for which each job was scheduled.
     fn runs(&self, unit_ms: u64) -> Vec<u64> {
         let times = self.machine.service().jobs.live().map(|job| job.options.scheduled().unwrap().1);
-        times.map(|time_ms| (time_ms - MIDNIGHT_MS) / unit_ms).collect()
+        times.map(|time_ms| (time_ms.0 - MIDNIGHT_MS) / unit_ms).collect()
     }
 }
 
@@ -132,7 +133,7 @@ fn job() -> NewJob {
 }
 
 fn delayed(delay_ms: u64) -> NewJob {
-    NewJob { delay_ms, ..job() }
+    NewJob { delay_ms: Millis(delay_ms), ..job() }
 }
 
 fn unique(until: Until, if_exists: IfExists) -> JobOption {
@@ -143,23 +144,23 @@ fn unique(until: Until, if_exists: IfExists) -> JobOption {
 fn only_durations_that_began_in_the_false_future_are_moved() {
     let mut log = Log::new();
     let earlier = log.submit(delayed(2 * YEAR_MS));
-    let failing = log.submit(NewJob { backoff: Backoff::Fixed { delay_ms: HOUR_MS }, ..job() });
+    let failing = log.submit(NewJob { backoff: Backoff::Fixed { delay_ms: Millis(HOUR_MS) }, ..job() });
     let ClaimedJob { token, .. } = log.claim().unwrap();
     log.step_forwards(YEAR_MS);
     // An error of this length is evicted from memory, together with the events that are no longer needed.
     let failure = Failure { job: failing, token, error: "e".repeat(200), retry_after_ms: None, non_retryable: false };
     log.apply(Op::Fail(Failures { failures: vec![failure] }));
     let delay = log.submit(delayed(HOUR_MS));
-    let fixed = log.submit(NewJob { run_at_ms: Some(MIDNIGHT_MS + 2 * YEAR_MS), ..job() });
+    let fixed = log.submit(NewJob { run_at_ms: Some(LogTime(MIDNIGHT_MS + 2 * YEAR_MS)), ..job() });
     let suspended = log.submit_with(delayed(HOUR_MS), vec![JobOption::Suspended]).id;
-    let expiring = log.submit_with(job(), vec![JobOption::Expires { after_ms: HOUR_MS }]).id;
+    let expiring = log.submit_with(job(), vec![JobOption::Expires { after_ms: Millis(HOUR_MS) }]).id;
     log.wait(MINUTE_MS);
     log.step_back(YEAR_MS);
 
-    assert_eq!(log.machine.now_ms(), MIDNIGHT_MS + MINUTE_MS);
+    assert_eq!(log.machine.now(), LogTime(MIDNIGHT_MS + MINUTE_MS));
     assert_eq!([failing, delay, suspended].map(|id| log.left_ms(id)), [59 * MINUTE_MS; 3]);
-    assert_eq!([earlier, fixed].map(|id| log.job(id).run_at_ms), [MIDNIGHT_MS + 2 * YEAR_MS; 2]);
-    assert_eq!(log.job(expiring).expires_at_ms(), Some(MIDNIGHT_MS + HOUR_MS));
+    assert_eq!([earlier, fixed].map(|id| log.job(id).run_at_ms.0), [MIDNIGHT_MS + 2 * YEAR_MS; 2]);
+    assert_eq!(log.job(expiring).expires_at_ms(), Some(LogTime(MIDNIGHT_MS + HOUR_MS)));
     log.wait(59 * MINUTE_MS);
     let states = [failing, delay, expiring].map(|id| log.job(id).state);
     assert_eq!(states, [JobState::Available, JobState::Available, JobState::Discarded]);
@@ -176,19 +177,20 @@ fn a_job_that_is_due_stays_ahead_of_later_jobs() {
     assert_eq!([log.claim().unwrap().id, log.claim().unwrap().id], [first, second]);
     let order = log.machine.service().jobs.submit_order();
     let times = [first, second].map(|id| order.time_ms(id, log.job(id).submitted_at_ms));
-    assert_eq!(times, [MIDNIGHT_MS, MIDNIGHT_MS + 1]);
+    assert_eq!(times, [MIDNIGHT_MS, MIDNIGHT_MS + 1].map(LogTime));
 }
 
 #[test]
 fn a_debounced_job_counts_from_its_last_submit() {
     let mut log = Log::new();
-    let options = || vec![unique(Until::Started, IfExists::Debounce), JobOption::Expires { after_ms: 2 * DAY_MS }];
+    let options =
+        || vec![unique(Until::Started, IfExists::Debounce), JobOption::Expires { after_ms: Millis(2 * DAY_MS) }];
     log.step_forwards(YEAR_MS);
     let id = log.submit_with(delayed(DAY_MS), options()).id;
     log.step_back(YEAR_MS);
     log.wait(HOUR_MS);
     log.submit_with(delayed(DAY_MS), options());
-    assert_eq!((log.left_ms(id), log.job(id).expires_at_ms()), (DAY_MS, Some(log.machine.now_ms() + 2 * DAY_MS)));
+    assert_eq!((log.left_ms(id), log.job(id).expires_at_ms()), (DAY_MS, Some(log.machine.now() + Millis(2 * DAY_MS))));
     log.step_forwards(HOUR_MS);
     log.submit_with(delayed(DAY_MS), options());
     log.step_back(HOUR_MS);
@@ -202,7 +204,7 @@ fn a_wrong_step_into_the_past_ends_no_delay_and_repeats_no_run() {
     log.wait(HOUR_MS);
     log.wait(MINUTE_MS);
     let delay = log.submit(delayed(DAY_MS));
-    let expiring = log.submit_with(job(), vec![JobOption::Expires { after_ms: DAY_MS }]).id;
+    let expiring = log.submit_with(job(), vec![JobOption::Expires { after_ms: Millis(DAY_MS) }]).id;
     log.step_back(50 * YEAR_MS);
     log.wait(MINUTE_MS);
     log.step_forwards(50 * YEAR_MS);
@@ -215,17 +217,18 @@ fn a_wrong_step_into_the_past_ends_no_delay_and_repeats_no_run() {
 fn clocks_that_go_back_and_return_end_no_period_and_no_wait() {
     let mut log = Log::new();
     let period_ms = 10 * MINUTE_MS;
-    let limits = QueueLimits { rate: Some(Rate { jobs: 1, period_ms }), ..QueueLimits::default() };
+    let limits = QueueLimits { rate: Some(Rate { jobs: 1, period_ms: Millis(period_ms) }), ..QueueLimits::default() };
     log.apply(Op::SetLimits(SetLimits { queue: "default".into(), limits }));
-    let is_duplicate =
-        |log: &mut Log| log.submit_with(job(), vec![unique(Until::Time { period_ms }, IfExists::Return)]).duplicate;
+    let is_duplicate = |log: &mut Log| {
+        log.submit_with(job(), vec![unique(Until::Time { period_ms: Millis(period_ms) }, IfExists::Return)]).duplicate
+    };
     log.submit(job());
     assert_eq!((log.claim().is_some(), is_duplicate(&mut log)), (true, false));
 
     log.step_back(HOUR_MS);
     log.step_back(DAY_MS);
     let delay = log.submit(delayed(period_ms));
-    let expiring = log.submit_with(job(), vec![JobOption::Expires { after_ms: period_ms }]).id;
+    let expiring = log.submit_with(job(), vec![JobOption::Expires { after_ms: Millis(period_ms) }]).id;
     log.step_forwards(DAY_MS + HOUR_MS);
     log.wait(period_ms - 1);
     assert_eq!((log.claim().is_some(), is_duplicate(&mut log)), (false, true));
@@ -292,18 +295,18 @@ fn a_backlog_is_adjusted_in_bounded_steps_to_each_of_two_corrections() {
     let mut log = Log::new();
     log.step_forwards(2 * YEAR_MS);
     log.apply(Op::Submit(Submit::of(vec![delayed(HOUR_MS); 5 * STEP_MOVES_MAX as usize / 2])));
-    log.apply(GroupOp::Rewind(YEAR_MS));
+    log.apply(GroupOp::Rewind(Millis(YEAR_MS)));
     log.apply(Op::Tick);
     assert_eq!(log.step_back(YEAR_MS), 2 + 3);
-    assert!(log.machine.service().jobs.live().all(|job| job.run_at_ms == MIDNIGHT_MS + HOUR_MS));
+    assert!(log.machine.service().jobs.live().all(|job| job.run_at_ms == LogTime(MIDNIGHT_MS + HOUR_MS)));
 }
 
 #[test]
 fn a_repeated_or_outdated_entry_sets_time_back_once() {
     let mut log = Log::new();
     for offset_ms in [HOUR_MS, HOUR_MS, MINUTE_MS] {
-        log.apply(GroupOp::Rewind(offset_ms));
-        assert_eq!(log.machine.now_ms(), MIDNIGHT_MS - HOUR_MS);
+        log.apply(GroupOp::Rewind(Millis(offset_ms)));
+        assert_eq!(log.machine.now(), LogTime(MIDNIGHT_MS - HOUR_MS));
     }
     assert_eq!(log.machine.service().jobs.rewinds().count(), 1);
 }
@@ -356,17 +359,18 @@ fn a_history_that_is_full_of_future_runs_takes_new_ones() {
     log.step_back(YEAR_MS);
     log.wait(1000);
     let first = log.machine.service().jobs.schedule_history("s").next();
-    assert_eq!(first, Some((log.machine.now_ms(), Fire::Submitted(JobId(u64::from(FIRES_KEPT) + 1)))));
+    assert_eq!(first, Some((log.machine.now(), Fire::Submitted(JobId(u64::from(FIRES_KEPT) + 1)))));
 }
 
 #[test]
 fn rate_windows_and_unique_periods_keep_their_length() {
     for by_ms in [3_000, YEAR_MS] {
         let mut log = Log::new();
-        let limits = QueueLimits { rate: Some(Rate { jobs: 1, period_ms: MINUTE_MS }), ..QueueLimits::default() };
+        let limits =
+            QueueLimits { rate: Some(Rate { jobs: 1, period_ms: Millis(MINUTE_MS) }), ..QueueLimits::default() };
         log.apply(Op::SetLimits(SetLimits { queue: "default".into(), limits }));
         let is_duplicate = |log: &mut Log| {
-            let option = unique(Until::Time { period_ms: MINUTE_MS }, IfExists::Return);
+            let option = unique(Until::Time { period_ms: Millis(MINUTE_MS) }, IfExists::Return);
             log.submit_with(job(), vec![option]).duplicate
         };
         log.submit(job());
@@ -374,7 +378,7 @@ fn rate_windows_and_unique_periods_keep_their_length() {
         log.step_back(by_ms);
         log.wait(MINUTE_MS - 1);
         assert_eq!((log.claim().is_some(), is_duplicate(&mut log)), (false, true));
-        assert_eq!(log.machine.service().next_due_ms(), Some(log.machine.now_ms() + 1));
+        assert_eq!(log.machine.service().next_due_ms(), Some(log.machine.now() + Millis(1)));
         log.wait(1);
         assert_eq!((log.claim().is_some(), is_duplicate(&mut log)), (true, false));
     }

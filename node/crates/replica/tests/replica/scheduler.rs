@@ -13,6 +13,7 @@ use raftdeck_replica::{
     },
 };
 use raftdeck_shared::wire::DiskSpace;
+use raftdeck_types::{LogTime, Millis, Uptime};
 
 use crate::{
     Host,
@@ -50,7 +51,7 @@ fn an_unfit_follower_says_so_without_showing_a_term_that_is_not_on_its_disk() {
             testimony: raftdeck_raft::Testimony::default(),
         },
     }));
-    let sent = scheduler.run(0, |_| false).send;
+    let sent = scheduler.run(Uptime::ZERO, |_| false).send;
     assert!(matches!(sent[..], [Envelope { term: Term(0), body: Body::Repair(_), .. }]), "{sent:?}");
 }
 
@@ -81,12 +82,12 @@ fn submits_wait_for_a_slow_log_until_they_take_too_much_memory() {
     let first_refused = (1..=99).find(|number| {
         let submit = Proposal::of(Op::Submit(Submit::of(vec![job.clone()])));
         host.scheduler.request(Ticket(*number), submit.into()).unwrap();
-        host.scheduler.tick(1, false, 1, DISK);
-        !host.scheduler.run(0, |_| false).responses.is_empty()
+        host.scheduler.tick(1, false, LogTime(1), DISK);
+        !host.scheduler.run(Uptime::ZERO, |_| false).responses.is_empty()
     });
     assert_eq!(first_refused, Some(4 + 64 + 1));
     let before = host.last_entry();
-    host.scheduler.tick(1, false, 1, DISK);
+    host.scheduler.tick(1, false, LogTime(1), DISK);
     host.ask(Proposal::of(Op::OPEN_SESSION).into());
     assert!(host.last_entry() > before, "the log has room for what adds no data");
 }
@@ -143,7 +144,7 @@ fn writes_wait_before_they_take_the_space_that_a_checkpoint_needs() {
         ticket
     });
     assert!(wal_bytes(&home) < 600_000);
-    host.scheduler.tick(2_000, false, 1, DISK);
+    host.scheduler.tick(2_000, false, LogTime(1), DISK);
     host.run();
     assert!(!host.scheduler.replica().raft().may_lead(NodeId(1)), "a checkpoint that holds writes for 20 s hangs");
     host.finished(Done::File(FileDone::Checkpointed));
@@ -188,7 +189,7 @@ fn jobs_of_writes(jobs: u64, in_flight: u64) -> Vec<usize> {
         if id > in_flight {
             host.ask(Proposal::of(Op::Cancel(Cancel { job: JobId(id - in_flight) })).into());
         }
-        host.scheduler.tick(1, false, 1, DISK);
+        host.scheduler.tick(1, false, LogTime(1), DISK);
         host.run();
         if let Some(StateTask::Write { changes: Some(changes), .. }) = &host.state_task {
             writes.push(changes.0.records.jobs.len());
@@ -221,7 +222,7 @@ fn writes_at_low_load(in_flight: u64) -> usize {
             host.ask(Proposal::of(Op::Cancel(Cancel { job: JobId(id - in_flight) })).into());
         }
         host.now_ms += 10;
-        host.scheduler.tick(1, false, host.now_ms, DISK);
+        host.scheduler.tick(1, false, LogTime(host.now_ms), DISK);
         host.run();
         writes += usize::from(matches!(host.state_task, Some(StateTask::Write { changes: Some(_), .. })));
         host.end_state_tasks();
@@ -252,13 +253,13 @@ fn shares(jobs: &[(&str, usize)], claimed_queues: [&str; 4]) -> [usize; 4] {
             queues: vec![queue.into()],
             handlers: vec!["echo".into()],
             max_jobs: 8,
-            lease_ms: 10_000,
+            lease_ms: Millis(10_000),
             round_robin: false,
         };
         let proposal = Proposal { wait: Some(Duration::from_millis(1)), ..Proposal::of(Op::Claim(claim)) };
         host.scheduler.request(ticket, proposal.into()).unwrap();
     }
-    host.scheduler.tick(2, false, 1, DISK);
+    host.scheduler.tick(2, false, LogTime(1), DISK);
     host.run();
     tickets.map(|ticket| match &host.responses[&ticket] {
         Ok(Answer::Applied(Applied { reply: group::Reply::Jobs(Reply::Claimed(jobs)), .. })) => jobs.len(),
@@ -282,7 +283,7 @@ fn a_backup_does_not_wait_for_the_next_regular_write() {
     let home = Home::in_memory();
     let mut host = host_in(&home, 1 << 20, LogCompaction::default());
     let written_after_tick = |host: &mut Host| {
-        host.scheduler.tick(1, false, 1, DISK);
+        host.scheduler.tick(1, false, LogTime(1), DISK);
         host.run();
         host.end_state_tasks();
         host.scheduler.persisted()

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use raftdeck_jobs::{Job, JobState};
 use raftdeck_raft::NodeId;
 use raftdeck_replica::group::Input;
+use raftdeck_types::{LogTime, Millis};
 
 use super::{Cluster, EPOCH_MS, Scheduled};
 use crate::{load::operator::EACH_SECOND, violation::Violation};
@@ -72,7 +73,7 @@ impl Cluster {
     pub(super) fn note_readings(&mut self, id: NodeId) {
         for input in self.nodes[&id].up.iter().flat_map(|up| up.scheduler.inputs()) {
             if let Input::Clock(owner, unix_ms) = input
-                && let ahead_ms @ 1.. = self.ahead_ms(*unix_ms)
+                && let ahead_ms @ 1.. = self.ahead_ms(unix_ms.0)
             {
                 self.readings.ahead.entry(id).or_default().insert((*owner, ahead_ms), self.now_us);
             }
@@ -101,23 +102,23 @@ impl Cluster {
     pub(crate) fn check_time_is_right(&self) -> Result<(), Violation> {
         let Some(node) = self.leader() else { return Ok(()) };
         let machine = self.replica(node).expect("a leader is up").machine();
-        let ahead_ms = self.ahead_ms(machine.now_ms());
+        let ahead_ms = self.ahead_ms(machine.now().0);
         if ahead_ms > SLACK_MS {
             return Err(Violation::TimeAhead { node, ahead_ms, allowed_ms: 0 });
         }
         let broken = |evidence| Err(Violation::Feature { invariant: "nothing waits for a false future", evidence });
         let jobs = &machine.service().jobs;
         for job in jobs.live() {
-            let wait_ms = job.run_at_ms.saturating_sub(machine.now_ms());
-            let expiry_ms = job.expires_at_ms().unwrap_or(0).saturating_sub(machine.now_ms());
-            if wait_ms > longest_wait_ms(&job) || expiry_ms > DELAY_MS_MAX {
+            let wait_ms = job.run_at_ms - machine.now();
+            let expiry_ms = job.expires_at_ms().unwrap_or(LogTime::ZERO) - machine.now();
+            if wait_ms > Millis(longest_wait_ms(&job)) || expiry_ms > Millis(DELAY_MS_MAX) {
                 let (id, state) = (job.id, job.state);
                 return broken(format!("job {id} is {state}, due in {wait_ms} ms, and expires in {expiry_ms} ms"));
             }
         }
         for (name, _, state) in jobs.schedules_after("").filter(|(name, ..)| *name == EACH_SECOND) {
-            let wait_ms = state.next_ms.unwrap_or(0).saturating_sub(machine.now_ms());
-            if wait_ms > 1_000 {
+            let wait_ms = state.next_ms.unwrap_or(LogTime::ZERO) - machine.now();
+            if wait_ms > Millis(1_000) {
                 return broken(format!("schedule {name} runs next in {wait_ms} ms"));
             }
         }
@@ -133,7 +134,7 @@ impl Cluster {
     /// Checks a node's log time after a round.
     pub(super) fn check_log_time(&mut self, id: NodeId) -> Result<(), Violation> {
         self.allow_log_time(id); // The membership may have changed.
-        let ahead_ms = self.replica(id).map_or(0, |replica| self.ahead_ms(replica.machine().now_ms()));
+        let ahead_ms = self.replica(id).map_or(0, |replica| self.ahead_ms(replica.machine().now().0));
         let allowed_ms = self.readings.allowed_ms;
         if ahead_ms <= allowed_ms + SLACK_MS {
             Ok(())

@@ -185,7 +185,7 @@ impl Checks {
         }
         let (last, last_term) = raft.log().last();
         let history = self.nodes.entry(node).or_default();
-        let stamp_ms = if raft.commit() < self.base.index { 0 } else { replica.machine().stamp_ms() };
+        let stamp_ms = if raft.commit() < self.base.index { 0 } else { replica.machine().stamp_ms().0 };
         for (what, from, to) in [
             ("term", history.term.0, raft.term().0),
             ("commit index", history.commit.0, raft.commit().0),

@@ -43,6 +43,7 @@ use raftdeck_replica::{
     storage::tasks::{LogTask, Task},
 };
 use raftdeck_shared::{cluster::Timing, wire::DiskSpace};
+use raftdeck_types::{LogTime, Millis};
 use rand::{SeedableRng as _, rngs::StdRng};
 
 use self::{
@@ -108,7 +109,12 @@ impl Options {
             bound: true,
             timing: Timing::default(),
             compaction: LogCompaction::default(),
-            pacing: Pacing { batches: false, leader_wait_ms: 0, write_every_ms: 100, scrub_bytes_per_s: 2_000_000 },
+            pacing: Pacing {
+                batches: false,
+                leader_wait_ms: Millis::ZERO,
+                write_every_ms: Millis(100),
+                scrub_bytes_per_s: 2_000_000,
+            },
             is_state_instant: true,
             budget_bytes: 8 << 30,
             free_bytes_min: 0,
@@ -478,7 +484,10 @@ impl Cluster {
 
     /// Returns the inputs that accompany each message from a node: its wall clock, and whether it is low on disk space.
     fn clock_and_disk_inputs(&self, id: NodeId) -> [Input; 2] {
-        [Input::Clock(id, self.wall_ms(id)), Input::DiskSpace(id, Some(self.disk_space(id)).filter(DiskSpace::is_low))]
+        [
+            Input::Clock(id, LogTime(self.wall_ms(id))),
+            Input::DiskSpace(id, Some(self.disk_space(id)).filter(DiskSpace::is_low)),
+        ]
     }
 
     fn wall_ms(&self, id: NodeId) -> u64 {

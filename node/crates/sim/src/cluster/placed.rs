@@ -7,6 +7,7 @@ use raftdeck_replica::group::{
     bootstrap::{BootstrapState, Start},
 };
 use raftdeck_scenario::messages::Traffic;
+use raftdeck_types::Uptime;
 
 use super::{Cluster, Options};
 use crate::{disk::Started, violation::Violation};
@@ -151,7 +152,7 @@ impl Cluster {
             }
         };
         let Some(table) = table else { return Ok(false) };
-        up.scheduler.follow_table(up.ms_at(self.now_us), table, &bootstrap_state, others);
+        up.scheduler.follow_table(Uptime(up.ms_at(self.now_us)), table, &bootstrap_state, others);
         let is_deleted = up.scheduler.is_replacing();
         if up.scheduler.has_work() {
             self.handle(id, Vec::new())?;

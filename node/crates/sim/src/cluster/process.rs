@@ -12,6 +12,7 @@ use raftdeck_replica::{
     storage::{StorageError, new_machine},
 };
 use raftdeck_shared::cluster::{ClusterFile, GroupSettings, KeySettings};
+use raftdeck_types::Millis;
 use rand::RngExt as _;
 use tokio_rusqlite::rusqlite::ErrorCode;
 
@@ -119,7 +120,7 @@ impl Cluster {
             group: self.group,
             has_other_groups,
             raft: config,
-            tick_ms,
+            tick_ms: Millis(tick_ms),
             compaction,
             guard,
             config: None,
@@ -163,11 +164,11 @@ impl Cluster {
     /// Updates and checks the invariants when a node has started or replaced its replica.
     pub(super) fn note_start(&mut self, id: NodeId) -> Result<(), Violation> {
         let replica = self.replica(id).expect("the node is up");
-        let log_ms = replica.machine().now_ms();
+        let log_ms = replica.machine().now();
         let start = replica.raft().log().start().clone();
         let state = replica.machine().service();
         self.note_generation(state.placement.origin().generation, &start, state.jobs.total_counts().total());
-        self.inherit_log_time(log_ms);
+        self.inherit_log_time(log_ms.0);
         self.checks.check_start(id, self.nodes[&id].up.as_ref().expect("the node is up").scheduler.replica())
     }
 

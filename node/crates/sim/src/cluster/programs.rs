@@ -11,6 +11,7 @@ use raftdeck_replica::{
 };
 use raftdeck_scenario::messages::Traffic;
 use raftdeck_shared::wire::KeysSummary;
+use raftdeck_types::LogTime;
 
 use super::{Cluster, EPOCH_MS};
 use crate::violation::Violation;
@@ -44,6 +45,7 @@ impl Cluster {
     pub(super) fn keys_summary(&self, node: NodeId) -> Option<KeysSummary> {
         let keys = &self.replica(node)?.machine().service().keys;
         let watched = self.watched.get(&node).map_or(&[][..], Vec::as_slice);
-        (keys.revision() > 1).then(|| summarize_keys(keys, watched, watched.len(), EPOCH_MS + self.now_us / 1000))
+        (keys.revision() > 1)
+            .then(|| summarize_keys(keys, watched, watched.len(), LogTime(EPOCH_MS + self.now_us / 1000)))
     }
 }

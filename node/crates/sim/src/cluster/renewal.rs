@@ -195,6 +195,7 @@ impl Cluster {
 #[cfg(test)]
 mod tests {
     use raftdeck_placement::Recovery;
+    use raftdeck_types::WallTime;
 
     use super::*;
     use crate::{cluster::Options, load::Workload};
@@ -223,7 +224,7 @@ mod tests {
             other_log: None,
             recovery,
             source: Source::Replica,
-            unix_ms: 1,
+            unix_ms: WallTime(1),
             is_dry_run: false,
             unchecked_user: None,
             file_settings: None,

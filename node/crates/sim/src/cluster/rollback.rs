@@ -38,7 +38,7 @@ impl Cluster {
         if self.now_us < rollback.next_write_us || rollback.stored == *raft.witnessed() {
             return;
         }
-        rollback.next_write_us = self.now_us + 1_000 * witnessed::WRITTEN_EVERY_MS;
+        rollback.next_write_us = self.now_us + 1_000 * witnessed::WRITTEN_EVERY_MS.0;
         if witnessed::write(disk.drive(), raft.storage(), std::slice::from_ref(raft.witnessed())).is_ok() {
             rollback.stored.clone_from(raft.witnessed());
         }

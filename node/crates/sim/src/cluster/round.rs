@@ -13,6 +13,7 @@ use raftdeck_replica::{
     storage::StorageError,
 };
 use raftdeck_scenario::messages::Traffic;
+use raftdeck_types::{LogTime, Uptime};
 
 use super::{Cluster, Node, Scheduled, event::ClusterEvent, network::traffic_of, tasks::Lane};
 use crate::violation::Violation;
@@ -68,7 +69,7 @@ impl Cluster {
         let count = std::mem::take(&mut up.slept_ticks);
         if count > 0 {
             up.last_tick += count;
-            up.scheduler.tick(count, false, unix_ms, disk);
+            up.scheduler.tick(count, false, LogTime(unix_ms), disk);
         }
     }
 
@@ -79,7 +80,7 @@ impl Cluster {
         let has_requested_change = std::mem::take(&mut up.has_requested_change)
             || up.scheduler.inputs().iter().any(|input| matches!(input, Input::Change(..)));
         let Output { tasks, send, responses, events, diverged, is_renewed, .. } =
-            up.scheduler.run(up.ms_at(self.now_us), |ticket| {
+            up.scheduler.run(Uptime(up.ms_at(self.now_us)), |ticket| {
                 let is_gone = up.departures.is_gone(ticket);
                 if is_gone && up.tickets.remove(&ticket) {
                     self.requests_dropped += 1;

@@ -6,6 +6,7 @@ use raftdeck_replica::storage::{
     MARK_SYNCED_AFTER_MS, STATE, StorageError,
     tasks::{Done, FileDone, FileTask, LogTask, StateTask, Task},
 };
+use raftdeck_types::Uptime;
 use rand::RngExt as _;
 
 use super::{Cluster, Scheduled, event::ClusterEvent};
@@ -58,7 +59,7 @@ impl Cluster {
         }
         let task = up.tasks.remove(&lane).expect("the lane has a task");
         if lane == Lane::Log {
-            up.mark_due_us.get_or_insert(self.now_us + 1_000 * MARK_SYNCED_AFTER_MS);
+            up.mark_due_us.get_or_insert(self.now_us + 1_000 * MARK_SYNCED_AFTER_MS.0);
         }
         match &task {
             Task::Log(LogTask::Append(writes)) => {
@@ -73,7 +74,7 @@ impl Cluster {
             Ok(done) => {
                 let now_us = self.now_us;
                 let up = self.up_mut(id).expect("the node is up");
-                up.scheduler.finished(up.ms_at(now_us), done);
+                up.scheduler.finished(Uptime(up.ms_at(now_us)), done);
             }
             Err(error) => self.disk_failed(id, &error),
         }

@@ -23,6 +23,7 @@ use raftdeck_scenario::{
     observer::{NodeView, Observer, Update},
 };
 use raftdeck_shared::wire::{self, fault_spec::Fault};
+use raftdeck_types::Millis;
 
 use super::{Cluster, Node, event::TICK_US, observer::ObserverState, transcript};
 
@@ -111,7 +112,7 @@ impl Cluster {
         let status = replica_status(
             up.scheduler.replica(),
             up.scheduler.persisted(),
-            TICK_US / 1000,
+            Millis(TICK_US / 1000),
             &mut BusiestQueues::default(),
         );
         Some(wire::NodeStatus { node: id.0, repaired_records: up.scheduler.health().repaired_records, ..status })

@@ -25,6 +25,7 @@ use raftdeck_replica::{
     },
 };
 use raftdeck_shared::query::Query;
+use raftdeck_types::LogTime;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use tokio_rusqlite::rusqlite::{self, Connection, params_from_iter, types::Value};
 
@@ -188,10 +189,16 @@ impl Disk {
     pub(crate) fn search(&self, jobs: &Jobs, query: &Query) -> Result<Vec<JobId>, StorageError> {
         let open = self.open.as_ref().expect("the node is up");
         let mut found = Vec::new();
-        search::step(&open.state_conn, &jobs.excerpt(JobId(u64::MAX), &query.states()), query, 0, &mut |job| {
-            found.push(job.id);
-            if found.len() < 20 { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-        })?;
+        search::step(
+            &open.state_conn,
+            &jobs.excerpt(JobId(u64::MAX), &query.states()),
+            query,
+            LogTime::ZERO,
+            &mut |job| {
+                found.push(job.id);
+                if found.len() < 20 { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            },
+        )?;
         Ok(found)
     }
 

@@ -8,6 +8,7 @@ use std::ops::RangeInclusive;
 use raftdeck_replica::{group::LogCompaction, scheduler::Pacing};
 use raftdeck_scenario::action::ActionKind;
 use raftdeck_shared::cluster::Timing;
+use raftdeck_types::Millis;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
 use crate::cluster::{Options, network::NetworkConditions};
@@ -250,7 +251,7 @@ impl Plan {
             // Three in four seeds batch their work like a real server.
             pacing: Pacing {
                 batches: !seed.is_multiple_of(4),
-                write_every_ms: 100,
+                write_every_ms: Millis(100),
                 scrub_bytes_per_s: 2_000_000,
                 ..Pacing::DEFAULT
             },

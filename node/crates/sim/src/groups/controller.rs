@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use raftdeck_placement::{Op, Survey, Timeouts, report};
 use raftdeck_raft::{NodeId, Term};
 use raftdeck_replica::group::Ticket;
+use raftdeck_types::Millis;
 use rand::{RngExt as _, rngs::StdRng};
 
 use super::{nodes::Nodes, nodes::STEP_MS};
@@ -71,7 +72,8 @@ impl Controller {
             self.decision = placement.creation(nodes.first_table.clone(), replica.raft().membership());
             return Ok(());
         };
-        let Some(mut survey) = Survey::start(replica.raft(), table, now_ms - self.leading_since_ms, timeouts) else {
+        let Some(mut survey) = Survey::start(replica.raft(), table, Millis(now_ms - self.leading_since_ms), timeouts)
+        else {
             return Ok(());
         };
         // Survey the nodes. A node that does not answer makes the survey take longer.
@@ -110,6 +112,10 @@ impl Controllers {
             return Ok(());
         };
         let controller = self.0.entry(leader).or_insert_with(|| Controller::new(leader.0, nodes.now_ms()));
-        controller.step(nodes, Timeouts { tick_ms: STEP_MS, silent_after_ms: 600, dead_after_ms: 3_600_000 }, rng)
+        controller.step(
+            nodes,
+            Timeouts { tick_ms: Millis(STEP_MS), silent_after_ms: Millis(600), dead_after_ms: Millis(3_600_000) },
+            rng,
+        )
     }
 }

@@ -24,6 +24,7 @@ use raftdeck_jobs::{
 };
 use raftdeck_raft::{GroupId, Index, NodeId, Term};
 use raftdeck_replica::group::{Applied, Event, Machine, Ticket};
+use raftdeck_types::{LogTime, Millis, Uptime};
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IteratorRandom as _};
 
 use crate::{
@@ -154,7 +155,14 @@ impl CrossGroupWorkload {
                 let handlers = vec![handler.into()];
                 (
                     group_index,
-                    Op::Claim(Claim { worker, queues, handlers, max_jobs, lease_ms: 1_000, round_robin: false }),
+                    Op::Claim(Claim {
+                        worker,
+                        queues,
+                        handlers,
+                        max_jobs,
+                        lease_ms: Millis(1_000),
+                        round_robin: false,
+                    }),
                     Purpose::Other,
                 )
             }
@@ -175,14 +183,15 @@ impl CrossGroupWorkload {
                 Purpose::Other,
             ),
             (_, _) => {
-                let now_ms = leader(&groups[group_index]).map_or(0, |(_, machine)| machine.now_ms());
+                let now_ms = leader(&groups[group_index]).map_or(0, |(_, machine)| machine.now().0);
                 let before_ms = now_ms.saturating_sub(self.rng.random_range(0..3_000));
                 self.record_trim(group_index, before_ms);
-                let expiry = Expiry { queues: Queues::AllBut(BTreeSet::new()), through_seq: 0, before_ms };
+                let expiry =
+                    Expiry { queues: Queues::AllBut(BTreeSet::new()), through_seq: 0, before_ms: LogTime(before_ms) };
                 // Also test the older form of `Trim`, which stored logs contain.
                 let trim = match before_ms % 3 {
-                    0 => Trim::before(before_ms),
-                    _ => Trim { before_ms: 0, expiries: vec![expiry] },
+                    0 => Trim::before(LogTime(before_ms)),
+                    _ => Trim { before_ms: LogTime::ZERO, expiries: vec![expiry] },
                 };
                 (group_index, Op::Trim(trim), Purpose::Other)
             }
@@ -290,7 +299,7 @@ impl CrossGroupWorkload {
                 let Some(replica) = groups[group_index].replica(node) else { continue };
                 let from = (group_index, node, replica.raft().term());
                 let mut sender = self.senders.remove(&from).unwrap_or_default();
-                for (to, departure) in sender.take(&replica.machine().service().jobs, count, now_ms(groups)) {
+                for (to, departure) in sender.take(&replica.machine().service().jobs, count, Uptime(now_ms(groups))) {
                     self.delayed.push((now_ms(groups) + DELIVERY_MS, DelayedAction::GiveUp(from, to)));
                     let results = groups[group_index].read_results(node, departure.absent_results().collect());
                     if !results.is_empty() {
@@ -299,7 +308,7 @@ impl CrossGroupWorkload {
                     let Some(batch) = departure.into_batch(&results) else { continue };
                     assert_eq!(batch.to(count), Some(to), "a receiver would refuse {batch:?}");
                     if let OutboxBatch::Events(events) = &batch {
-                        self.event_times_ms.extend(events.iter().map(|late| (late.event.to_string(), late.at_ms)));
+                        self.event_times_ms.extend(events.iter().map(|late| (late.event.to_string(), late.at_ms.0)));
                     }
                     // Usually deliver the batch once, but sometimes lose or duplicate it.
                     for _ in 0..[0, 1, 1, 1, 1, 1, 1, 2][self.rng.random_range(0..8)] {
@@ -323,7 +332,7 @@ impl CrossGroupWorkload {
             match what {
                 // The operator in the group's own workload can purge parents too.
                 JobEvent::Purged { jobs } if jobs.state.is_none_or(|state| state == JobState::Completed) => {
-                    self.record_trim(group_index, jobs.before_ms);
+                    self.record_trim(group_index, jobs.before_ms.0);
                 }
                 JobEvent::Retried { job } => _ = self.submitted_with_result.remove(job),
                 _ => {}
@@ -402,7 +411,7 @@ impl CrossGroupWorkload {
             (Purpose::Parent, Reply::Submitted(Ok(submitted))) => {
                 self.parents.entry(submitted[0].id).or_default();
                 let parent = job_states(&groups[group_index]).find_map(|jobs| jobs.job(submitted[0].id));
-                self.submitted_ms.extend(parent.map(|parent| (parent.id, parent.submitted_at_ms)));
+                self.submitted_ms.extend(parent.map(|parent| (parent.id, parent.submitted_at_ms.0)));
             }
             (Purpose::Child { parent, if_failed, has_result, .. }, Reply::Submitted(Ok(submitted))) => {
                 if has_result {
@@ -560,8 +569,10 @@ impl CrossGroupWorkload {
                         .is_none_or(|job| job.state.is_final()),
                     // If log time was wrong, the event may appear to predate the job, which then does not get it.
                     Condition::Event(event) => {
-                        let is_later =
-                            self.event_times_ms.get(event.as_str()).is_none_or(|at_ms| *at_ms >= child.submitted_at_ms);
+                        let is_later = self
+                            .event_times_ms
+                            .get(event.as_str())
+                            .is_none_or(|at_ms| *at_ms >= child.submitted_at_ms.0);
                         self.waiters.contains(&child.id) && is_later && !may_be_lost
                     }
                     Condition::Batch(_) => false,

@@ -9,6 +9,7 @@ use raftdeck_replica::{
     group::recovery::{RecoveryRequest, Source},
     storage::{Files as _, MARK},
 };
+use raftdeck_types::WallTime;
 use rand::{RngExt as _, rngs::StdRng, seq::IteratorRandom as _};
 
 use super::{nodes::Nodes, routines::OperatorAction};
@@ -157,7 +158,7 @@ fn order_recovery(
     Ok(Some(RecoveryRequest {
         recovery,
         source,
-        unix_ms: nodes.now_ms(),
+        unix_ms: WallTime(nodes.now_ms()),
         is_dry_run: false,
         unchecked_user: None,
         file_settings: None,

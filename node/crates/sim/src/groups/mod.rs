@@ -28,6 +28,7 @@ use raftdeck_raft::{GroupId, Index, NodeId, Term};
 use raftdeck_replica::group::Event;
 use raftdeck_scenario::messages::Traffic;
 use raftdeck_shared::cluster::Timing;
+use raftdeck_types::Millis;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
 use self::{
@@ -113,7 +114,11 @@ impl GroupsRun<'_> {
         let nodes = Nodes::draw(count, groups, &plan, &mut rng);
         let silent_after_ms = 2 * Timing::default().election_max_ms;
         GroupsRun {
-            timeouts: Timeouts { tick_ms: STEP_MS, silent_after_ms, dead_after_ms: 1000 * rng.random_range(1..=4) },
+            timeouts: Timeouts {
+                tick_ms: Millis(STEP_MS),
+                silent_after_ms: Millis(silent_after_ms),
+                dead_after_ms: Millis(1000 * rng.random_range(1..=4)),
+            },
             controllers: BTreeMap::new(),
             frozen: Vec::new(),
             routine: None,

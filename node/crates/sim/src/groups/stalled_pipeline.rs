@@ -20,6 +20,7 @@ use raftdeck_jobs::{
 };
 use raftdeck_raft::NodeId;
 use raftdeck_replica::group::{LogCompaction, Refused};
+use raftdeck_types::Millis;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IteratorRandom as _};
 
 use crate::{
@@ -88,7 +89,7 @@ impl<'a> PipelineRun<'a> {
         self.group.crash(down);
         let results = self.run_parents()?;
         self.group.start(down)?;
-        self.ask(&Op::Purge(Purge { queue: None, state: None, older_than_ms: 0 }))?;
+        self.ask(&Op::Purge(Purge { queue: None, state: None, older_than_ms: Millis::ZERO }))?;
         self.submit_stage("unrelated", &[])?;
         self.until_all_keep(STAGE_JOBS)?;
 
@@ -160,7 +161,7 @@ impl<'a> PipelineRun<'a> {
             queues: Vec::new(),
             handlers: vec![handler.into()],
             max_jobs: 4,
-            lease_ms: LEASE_MS,
+            lease_ms: Millis(LEASE_MS),
             round_robin: false,
         };
         match self.ask(&Op::Claim(claim))? {

@@ -8,6 +8,7 @@ use raftdeck_jobs::{
 };
 use raftdeck_raft::NodeId;
 use raftdeck_replica::group::{Applied, Machine, Ticket};
+use raftdeck_types::Millis;
 use rand::{RngExt as _, rngs::StdRng};
 
 use super::operator::each_second;
@@ -112,8 +113,13 @@ fn draw(jobs: &Jobs, rng: &mut StdRng) -> Op {
     let last = state.and_then(|state| jobs.job(state.last_job?));
     match last.and_then(|job| Some((job.id, job.lease.as_ref()?.token))) {
         Some((job, token)) => {
-            let failure =
-                Failure { job, token, error: "wrong".into(), retry_after_ms: Some(2_000), non_retryable: false };
+            let failure = Failure {
+                job,
+                token,
+                error: "wrong".into(),
+                retry_after_ms: Some(Millis(2_000)),
+                non_retryable: false,
+            };
             Op::Fail(Failures { failures: vec![failure] })
         }
         None => Op::Claim(Claim {
@@ -121,7 +127,7 @@ fn draw(jobs: &Jobs, rng: &mut StdRng) -> Op {
             queues: vec![NAME.into()],
             handlers: vec![NAME.into()],
             max_jobs: 1,
-            lease_ms: 1_500,
+            lease_ms: Millis(1_500),
             round_robin: false,
         }),
     }

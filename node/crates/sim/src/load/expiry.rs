@@ -62,19 +62,19 @@ impl ExpiryChecker {
         match (op, &applied.reply) {
             (Op::Claim(claim), Reply::Claimed(jobs)) => {
                 for job in jobs {
-                    deadline(Expiring::Lease(job.id, job.token), claim.lease_ms);
-                    job.timeout_ms.into_iter().for_each(|ms| deadline(Expiring::Attempt(job.id, job.token), ms));
+                    deadline(Expiring::Lease(job.id, job.token), claim.lease_ms.0);
+                    job.timeout_ms.into_iter().for_each(|ms| deadline(Expiring::Attempt(job.id, job.token), ms.0));
                 }
             }
             (Op::Heartbeat(heartbeat), Reply::Heartbeats(renewed) | Reply::QuietHeartbeats(renewed)) => {
                 for (lease, _) in heartbeat.leases.iter().zip(renewed).filter(|(_, renewed)| renewed.is_ok()) {
-                    deadline(Expiring::Lease(lease.job, lease.token), heartbeat.lease_ms);
+                    deadline(Expiring::Lease(lease.job, lease.token), heartbeat.lease_ms.0);
                 }
             }
             (Op::Register(register), Reply::Worker(Ok(_))) => {
-                deadline(Expiring::Registration(register.worker), WORKER_TTL_MS);
+                deadline(Expiring::Registration(register.worker), WORKER_TTL_MS.0);
             }
-            (_, Reply::SessionOpened { session }) => deadline(Expiring::Session(*session), SESSION_TTL_MS),
+            (_, Reply::SessionOpened { session }) => deadline(Expiring::Session(*session), SESSION_TTL_MS.0),
             _ => {}
         }
     }

@@ -16,6 +16,7 @@ use raftdeck_jobs::{
 use raftdeck_raft::NodeId;
 use raftdeck_replica::group::{Applied, Machine, Ticket};
 use raftdeck_state_machine::SessionOwner;
+use raftdeck_types::{LogTime, Millis};
 use rand::{RngExt as _, rngs::StdRng, seq::IteratorRandom as _};
 
 use super::{LEASE_MS_MAX, operator::each_second};
@@ -91,7 +92,7 @@ impl Features {
         let claim = |worker| {
             let queues = vec![QUEUE.into()];
             let handlers = vec![QUEUE.into()];
-            Op::Claim(Claim { worker, queues, handlers, max_jobs: 3, lease_ms: 1_500, round_robin })
+            Op::Claim(Claim { worker, queues, handlers, max_jobs: 3, lease_ms: Millis(1_500), round_robin })
         };
         let is_limited = jobs.queue_limits(QUEUE) != QueueLimits::default();
         // The first operation always sets the queue's limit, which `check` relies on.
@@ -112,7 +113,8 @@ impl Features {
             (9..12, _) => claim(format!("w{}", self.worker.saturating_sub(rng.random_range(0..2))).into()),
             (12, _) => return (claim(worker), Some(USERS[0])),
             (13, _) => {
-                let heartbeat = Heartbeat { leases: first_user_leases.take(1).collect(), lease_ms: LEASE_MS_MAX };
+                let heartbeat =
+                    Heartbeat { leases: first_user_leases.take(1).collect(), lease_ms: Millis(LEASE_MS_MAX) };
                 return (Op::Heartbeat(heartbeat), USERS.into_iter().choose(rng));
             }
             (14, _) => return (Op::OPEN_SESSION, USERS.into_iter().choose(rng)),
@@ -167,11 +169,11 @@ impl Features {
             Some(_) => {
                 self.schedule += 1;
                 self.paused = None;
-                let from_ms = jobs.schedule_history(&name).last().map_or(0, |(time_ms, _)| time_ms);
+                let from_ms = jobs.schedule_history(&name).last().map_or(0, |(time_ms, _)| time_ms.0);
                 match rng.random_range(0..3) {
                     0 => ScheduleChange::Resume,
                     1 => ScheduleChange::Remove,
-                    _ => ScheduleChange::Backfill { from_ms, until_ms: from_ms + 3_000 },
+                    _ => ScheduleChange::Backfill { from_ms: LogTime(from_ms), until_ms: LogTime(from_ms + 3_000) },
                 }
             }
         };
@@ -305,7 +307,7 @@ fn submit(parent: Option<&Job>, rng: &mut StdRng) -> Submit {
         (2, _) => JobOption::Event(EVENT.into()),
         (3, _) => JobOption::Needs(LABEL.into()),
         (4, _) => JobOption::Batch(key),
-        (5, _) => JobOption::Expires { after_ms: 2_000 },
+        (5, _) => JobOption::Expires { after_ms: Millis(2_000) },
         _ => JobOption::Key(key),
     };
     let job = NewJob { queue: QUEUE.into(), handler: QUEUE.into(), ..NewJob::default() };

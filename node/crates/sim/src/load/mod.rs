@@ -18,6 +18,7 @@ use raftdeck_jobs::{
 };
 use raftdeck_raft::{Index, NodeId};
 use raftdeck_replica::group::{Applied, Machine, Ticket};
+use raftdeck_types::Millis;
 use rand::{RngExt as _, rngs::StdRng, seq::IteratorRandom as _};
 
 use self::{corrections::Corrections, expiry::ExpiryChecker, features::Features, operator::Operator};
@@ -176,7 +177,7 @@ impl Workload {
 
     /// Submits one job to a node, to be run after a delay.
     pub(crate) fn submit_delayed(cluster: &mut Cluster, node: NodeId, delay_ms: u64) -> Result<(), Violation> {
-        let job = NewJob { handler: "echo".into(), delay_ms, ..NewJob::default() };
+        let job = NewJob { handler: "echo".into(), delay_ms: Millis(delay_ms), ..NewJob::default() };
         cluster.request(node, Op::Submit(Submit::of(vec![job]))).map(drop)
     }
 
@@ -192,12 +193,12 @@ impl Workload {
                 queues: Vec::new(),
                 handlers: vec!["echo".into()],
                 max_jobs: rng.random_range(1..4),
-                lease_ms: rng.random_range(1_000..LEASE_MS_MAX),
+                lease_ms: Millis(rng.random_range(1_000..LEASE_MS_MAX)),
                 round_robin: false,
             }),
             (6..9, Some((job, token))) => Op::Ack(Acks { acks: vec![Ack::new(job, token, result_of(job))] }),
             (9, Some((job, token))) => {
-                Op::Heartbeat(Heartbeat { leases: vec![Lease { job, token }], lease_ms: LEASE_MS_MAX })
+                Op::Heartbeat(Heartbeat { leases: vec![Lease { job, token }], lease_ms: Millis(LEASE_MS_MAX) })
             }
             (10, Some((job, token))) => {
                 let progress =
@@ -206,7 +207,7 @@ impl Workload {
             }
             (11, Some((job, token))) => {
                 let delay_ms = if rng.random_bool(0.5) { 0 } else { 300 };
-                Op::Release(Release { leases: vec![Lease { job, token }], delay_ms })
+                Op::Release(Release { leases: vec![Lease { job, token }], delay_ms: Millis(delay_ms) })
             }
             (12.., Some((job, token))) => Op::Fail(Failures {
                 failures: vec![Failure {
@@ -214,7 +215,7 @@ impl Workload {
                     token,
                     // Make some errors long enough to be evicted from memory.
                     error: "random failure. ".repeat(1 + job.0 as usize % 2 * 10),
-                    retry_after_ms: Some(100),
+                    retry_after_ms: Some(Millis(100)),
                     non_retryable: false,
                 }],
             }),
@@ -236,8 +237,8 @@ impl Workload {
                 NewJob {
                     handler: "echo".into(),
                     payload: payloads::numbered(number),
-                    delay_ms,
-                    timeout_ms: (key.is_none() && rng.random_bool(0.2)).then_some(1_500),
+                    delay_ms: Millis(delay_ms),
+                    timeout_ms: (key.is_none() && rng.random_bool(0.2)).then_some(Millis(1_500)),
                     idempotency_key: key,
                     ..NewJob::default()
                 }

@@ -24,6 +24,7 @@ use raftdeck_jobs::{
 };
 use raftdeck_raft::{Index, NodeId};
 use raftdeck_replica::group::{Applied, Machine, Refused, Replica, Ticket};
+use raftdeck_types::{LogTime, Millis};
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IteratorRandom as _};
 
 use super::bulk::BulkActions;
@@ -115,7 +116,8 @@ impl Operator {
     /// Purges finished jobs. Later checks allow for the number of deleted jobs, so they still detect a lost job.
     fn purge(&mut self, cluster: &mut Cluster, node: NodeId) -> Result<(), Violation> {
         let state = [None, Some(JobState::Completed), Some(JobState::Discarded)].into_iter().choose(&mut self.rng);
-        let purge = Purge { queue: None, state: state.flatten(), older_than_ms: self.rng.random_range(0..5_000) };
+        let purge =
+            Purge { queue: None, state: state.flatten(), older_than_ms: Millis(self.rng.random_range(0..5_000)) };
         cluster.request(node, Op::Purge(purge)).map(drop)
     }
 
@@ -167,7 +169,7 @@ impl Operator {
     /// Checks that each scheduled time has at most one job, and is either in the history or counted as missed.
     pub(crate) fn check_fired_once(node: NodeId, machine: &Machine) -> Result<(), Violation> {
         let jobs = &machine.service().jobs;
-        let history: Vec<(u64, Fire)> = jobs.schedule_history(EACH_SECOND).collect();
+        let history: Vec<(LogTime, Fire)> = jobs.schedule_history(EACH_SECOND).collect();
         let planned_ms = jobs.schedule(EACH_SECOND).and_then(|(_, state)| state.next_ms);
         for pair in history.windows(2) {
             let [(time_ms, fire), (next_ms, _)] = *pair else { continue };
@@ -175,9 +177,10 @@ impl Operator {
             // log time turned back, and another ahead of the schedule.
             let gap = time_ms..=next_ms;
             let has_turned = jobs.rewinds().any(|rewind| gap.contains(&rewind.left_at_ms()));
-            let is_ahead = planned_ms.is_some_and(|planned_ms| time_ms < planned_ms && planned_ms < next_ms);
-            if fire != Fire::Missed && !has_turned && !is_ahead && next_ms != time_ms + 1000 {
-                return Err(Violation::TimeLost { node, time_ms: time_ms + 1000, next_ms });
+            let is_ahead =
+                planned_ms.is_some_and(|planned_ms| time_ms < LogTime(planned_ms.0) && planned_ms < LogTime(next_ms.0));
+            if fire != Fire::Missed && !has_turned && !is_ahead && next_ms != time_ms + Millis(1000) {
+                return Err(Violation::TimeLost { node, time_ms: (time_ms + Millis(1000)).0, next_ms: next_ms.0 });
             }
         }
         let submitted = history.iter().filter_map(|(_, fire)| match fire {
@@ -277,8 +280,8 @@ pub(crate) fn each_second(name: &str) -> SetSchedule {
         job: NewJob { handler: name.into(), ..NewJob::default() },
         overlap: Overlap::Allow,
         catch_up: CatchUp::None,
-        catch_up_ms: 0,
-        jitter_ms: 0,
+        catch_up_ms: Millis::ZERO,
+        jitter_ms: Millis::ZERO,
         start_ms: None,
         end_ms: None,
         extras: Default::default(),
@@ -314,14 +317,14 @@ mod tests {
             token,
             attempt,
             max_attempts,
-            deadline_ms,
+            deadline_ms: LogTime(deadline_ms),
             timeout_ms,
             queue,
             handler,
             payload,
             steps,
             needs,
-            backoff_ms: 0,
+            backoff_ms: Millis::ZERO,
             lost_attempts: 0,
         }];
         operator.pauses.insert(Index(5), 1);

@@ -13,6 +13,7 @@ use raftdeck_scenario::{
     world::{Answer, Nodes, Stop, World},
 };
 use raftdeck_shared::cluster::Timing;
+use raftdeck_types::Millis;
 
 use super::programs::{Executor, SimulatedHost};
 use crate::{
@@ -140,7 +141,7 @@ impl Simulated {
                     queues: vec![],
                     handlers,
                     max_jobs: 1,
-                    lease_ms: *lease_ms,
+                    lease_ms: Millis(*lease_ms),
                     round_robin: false,
                 });
                 let claimed_by = self.cluster.request(node, claim)?;

@@ -17,6 +17,7 @@ use raftdeck_replica::{
 };
 use raftdeck_sim::disk::vfs::{Drive, Operation};
 use raftdeck_state_machine::LogFormat;
+use raftdeck_types::{LogTime, Millis};
 use rand::{Rng as _, RngExt as _, SeedableRng as _, rngs::StdRng};
 
 use self::host::DISK;
@@ -59,7 +60,7 @@ fn apply(host: &mut Host, op: impl Into<group::GroupOp>) {
 
 fn pass_time(host: &mut Host, ms: u64) {
     host.now_ms += ms;
-    host.scheduler.tick(1, false, host.now_ms, DISK);
+    host.scheduler.tick(1, false, LogTime(host.now_ms), DISK);
     host.run();
     host.end_state_tasks();
 }
@@ -82,7 +83,7 @@ fn run_jobs(host: &mut Host, payloads: &[Bytes]) {
             queues: Vec::new(),
             handlers: vec!["echo".into()],
             max_jobs: BATCH as u32,
-            lease_ms: 60_000,
+            lease_ms: Millis(60_000),
             round_robin: false,
         };
         apply(host, Op::Claim(claim));

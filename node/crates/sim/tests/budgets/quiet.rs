@@ -7,6 +7,7 @@ use raftdeck_jobs::{Ack, Acks, Claim, JobId, JobState, LeaseToken, NewJob, Op, S
 use raftdeck_raft::NodeId;
 use raftdeck_replica::scheduler::Pacing;
 use raftdeck_sim::{Cluster, Options, Work, disk::vfs::Operation};
+use raftdeck_types::Millis;
 
 #[derive(Debug)]
 struct Cost {
@@ -39,8 +40,14 @@ fn cluster() -> (Cluster, NodeId) {
 /// Runs one job in 50 ms. A worker is already waiting when the job is submitted, and works on it for 25 ms.
 fn run_job(cluster: &mut Cluster, leader: NodeId, job: JobId) {
     let handlers = vec!["echo".into()];
-    let claim =
-        Claim { worker: "w".into(), queues: Vec::new(), handlers, max_jobs: 1, lease_ms: 30_000, round_robin: false };
+    let claim = Claim {
+        worker: "w".into(),
+        queues: Vec::new(),
+        handlers,
+        max_jobs: 1,
+        lease_ms: Millis(30_000),
+        round_robin: false,
+    };
     cluster.wait(leader, Op::Claim(claim), None, 1_000).unwrap();
     let jobs = vec![NewJob { handler: "echo".into(), ..NewJob::default() }];
     cluster.request(leader, Op::Submit(Submit::of(jobs))).unwrap();

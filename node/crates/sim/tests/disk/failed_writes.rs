@@ -9,6 +9,7 @@ use raftdeck_replica::{
     storage::{LOG, Opened, STATE},
 };
 use raftdeck_sim::disk::vfs::{Drive, Operation};
+use raftdeck_types::{Millis, Stamp};
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use tokio_rusqlite::rusqlite::types::Value;
 
@@ -52,7 +53,7 @@ impl History {
         let from = Index(self.machine.applied() + 1);
         let mut entries = Vec::new();
         for (index, op) in (from.0..).zip(ops) {
-            let command = Command { elapsed_ms: Some(10), ..Command::of(10 * index, op, None) };
+            let command = Command { elapsed_ms: Some(Millis(10)), ..Command::of(Stamp(10 * index), op, None) };
             self.machine.apply(index, &command);
             entries.push(Entry { index: Index(index), term, kind: EntryKind::Command(command.encode()) });
         }

@@ -9,6 +9,7 @@ use raftdeck_replica::{
     storage::{self, Directory, Identity, Opened, StorageError},
 };
 use raftdeck_sim::disk::vfs::Drive;
+use raftdeck_types::Stamp;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
 /// One call.
@@ -84,7 +85,7 @@ fn draw_write(
         .map(|n| {
             let payload = vec![7; rng.random_range(0..100 * entries_end as usize)].into();
             let jobs = vec![NewJob { handler: "echo".into(), payload, ..NewJob::default() }];
-            let command = Command::of(1_000 + seq, Op::Submit(Submit::of(jobs)), None);
+            let command = Command::of(Stamp(1_000 + seq), Op::Submit(Submit::of(jobs)), None);
             Entry { index: Index(from.0 + n), term: hard.term, kind: EntryKind::Command(command.encode()) }
         })
         .collect();

@@ -16,6 +16,7 @@ use raftdeck_shared::{
     task,
     wire::{self, call::Request, forward_request::Method},
 };
+use raftdeck_types::LogTime;
 use raftdeck_users::audit::Outcome;
 
 use super::{
@@ -54,7 +55,7 @@ impl Host for Forwarder {
         self.router.first().context.started.elapsed()
     }
 
-    fn unix_ms(&self) -> u64 {
+    fn unix_ms(&self) -> LogTime {
         cluster_time::unix_ms()
     }
 

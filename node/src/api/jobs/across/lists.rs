@@ -12,6 +12,7 @@ use raftdeck_shared::{
     groups::{GroupSet, job_id_offset},
     wire::{self, ListReply, ListRequest, forward_request::Method},
 };
+use raftdeck_types::LogTime;
 use tokio::time::Instant;
 use tonic::Status;
 
@@ -32,16 +33,19 @@ const SILENT_TIMEOUT: Duration = Duration::from_millis(150);
 #[derive(Default)]
 struct Positions {
     /// The times that stand in for submit times, by job. Only a group whose time was set back reports any.
-    order_ms: BTreeMap<u64, u64>,
+    order_ms: BTreeMap<u64, LogTime>,
 }
 
 impl Positions {
     fn add(&mut self, reply: &ListReply) {
-        self.order_ms.extend(reply.jobs.iter().map(|job| job.id).zip(reply.order_ms.iter().copied()));
+        self.order_ms.extend(reply.jobs.iter().map(|job| job.id).zip(reply.order_ms.iter().copied().map(LogTime)));
     }
 
     fn of(&self, job: &wire::Job) -> Position {
-        Position { submitted_at_ms: self.order_ms.get(&job.id).copied().unwrap_or(job.submitted_at_ms), id: job.id }
+        Position {
+            submitted_at_ms: self.order_ms.get(&job.id).copied().unwrap_or(LogTime(job.submitted_at_ms)),
+            id: job.id,
+        }
     }
 }
 
@@ -112,7 +116,7 @@ impl Forwarder {
         Ok(ListReply {
             more: next.is_some(),
             next_before: next.map_or(0, |next| next.id),
-            next_before_ms: Some(next.map_or(0, |next| next.submitted_at_ms)),
+            next_before_ms: Some(next.map_or(0, |next| next.submitted_at_ms.0)),
             ..page
         })
     }
@@ -132,13 +136,13 @@ impl Forwarder {
         // We need the submit time of the job that ended the last page, unless there is only one group. If the caller
         // did not send that time, look in our cache of page ends, and failing that read the job.
         if submitted_at_ms > 0 || has_one_group {
-            return Ok(Some(Position { submitted_at_ms, id }));
+            return Ok(Some(Position { submitted_at_ms: LogTime(submitted_at_ms), id }));
         }
         if let Some(known) = self.page_ends.find(id) {
             return Ok(Some(known));
         }
         let job = self.get(wire::GetRequest { id, ..Default::default() }, caller).await?.job;
-        Ok(job.map(|job| Position { submitted_at_ms: job.submitted_at_ms, id }))
+        Ok(job.map(|job| Position { submitted_at_ms: LogTime(job.submitted_at_ms), id }))
     }
 
     /// Reads one group's jobs that are older than `start`.
@@ -151,11 +155,12 @@ impl Forwarder {
     ) -> Result<GroupPage, Status> {
         let request = ListRequest {
             before_id: start.map_or(0, |start| start.id),
-            before_ms: Some(start.map_or(0, |start| start.submitted_at_ms)),
+            before_ms: Some(start.map_or(0, |start| start.submitted_at_ms.0)),
             ..request.clone()
         };
         let reply = self.list_in(group, &request, caller).await?;
-        let end = reply.more.then(|| Position { submitted_at_ms: reply.next_before_ms(), id: reply.next_before });
+        let end =
+            reply.more.then(|| Position { submitted_at_ms: LogTime(reply.next_before_ms()), id: reply.next_before });
         Ok(GroupPage { reply, end })
     }
 

@@ -7,6 +7,7 @@ use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use raftdeck_cross_group::{LocalGroup as _, call_leader, requests::Receive};
 use raftdeck_jobs::{Departure, OutboxSender, REMIND_EVERY_MS};
 use raftdeck_raft::GroupId;
+use raftdeck_types::Uptime;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::debug;
 
@@ -38,15 +39,15 @@ impl Outbox {
         let mut sender = OutboxSender::default();
         loop {
             if replica_state.borrow_and_update().leads {
-                let now_ms = started.elapsed().as_millis() as u64;
-                let query = self.group.read_jobs(move |jobs, _| (sender.take(jobs, groups, now_ms), sender));
+                let now = started.elapsed().as_millis() as u64;
+                let query = self.group.read_jobs(move |jobs, _| (sender.take(jobs, groups, Uptime(now)), sender));
                 let Ok((batches, changed)) = query.await else { return };
                 sender = changed;
                 deliveries.extend(batches.into_iter().map(|(to, batch)| self.deliver(GroupId(to), batch)));
             }
             // Check the outbox again when the replica changes or a resend is due, but only once we are the leader.
             let changed = async {
-                let _ = timeout(Duration::from_millis(REMIND_EVERY_MS), replica_state.changed()).await;
+                let _ = timeout(REMIND_EVERY_MS.into(), replica_state.changed()).await;
                 let leads =
                     replica_state.has_changed().and(leadership.wait_for(|leadership| leadership.leads).await.map(drop));
                 sleep(POLL_DELAY).await;

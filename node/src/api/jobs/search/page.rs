@@ -20,6 +20,8 @@ use raftdeck_shared::{
     summary::Tally,
     wire,
 };
+use raftdeck_state_machine::Skipped;
+use raftdeck_types::LogTime;
 use tonic::Status;
 
 use super::{
@@ -62,8 +64,7 @@ pub(crate) fn list<'a>(
         let mut as_of = AsOf::parse(&request.as_of).map_err(to_status)?;
         read_barrier(&group.context, request.min_index).await?;
         let before = start_of_page(group, request).await.map_err(to_status)?;
-        let search =
-            Search { group, query: query.into(), now_ms: *as_of.now_ms.get_or_insert_with(cluster_time::unix_ms) };
+        let search = Search { group, query: query.into(), now: *as_of.now.get_or_insert_with(cluster_time::unix_ms) };
         let mut reply = if request.summary {
             count(&search, before, as_of).await.map_err(to_status)?
         } else {
@@ -94,7 +95,7 @@ async fn start_of_page(group: &Group, request: &wire::ListRequest) -> Result<Job
     let submitted_at_ms = request.before_ms.unwrap_or(NO_TIME);
     let has_ended_elsewhere = group.group_count() > 1 && group_of_job(id) != group.id();
     if has_ended_elsewhere && submitted_at_ms != NO_TIME {
-        return position::seek(group, Position { submitted_at_ms, id }).await;
+        return position::seek(group, Position { submitted_at_ms: LogTime(submitted_at_ms), id }).await;
     }
     Ok(JobId(id))
 }
@@ -103,13 +104,14 @@ async fn start_of_page(group: &Group, request: &wire::ListRequest) -> Result<Job
 async fn add_times(group: &Group, page: &mut wire::ListReply) -> Result<(), PeerError> {
     let order = group.read_jobs(|jobs, _| jobs.submit_order()).await?;
     if !order.is_by_submit_time() {
-        page.order_ms = page.jobs.iter().map(|job| order.time_ms(JobId(job.id), job.submitted_at_ms)).collect();
+        page.order_ms =
+            page.jobs.iter().map(|job| order.time_ms(JobId(job.id), LogTime(job.submitted_at_ms)).0).collect();
     }
     if page.next_before == NO_JOB {
         return Ok(());
     }
     match position::time_before(group, JobId(page.next_before), &order).await? {
-        Some(time_ms) => page.next_before_ms = Some(time_ms),
+        Some(time_ms) => page.next_before_ms = Some(time_ms.0),
         // No older job exists, so this was the last page.
         None => page.next_before = NO_JOB,
     }
@@ -160,8 +162,8 @@ struct Rows {
 }
 
 impl Collector for Rows {
-    fn add(&mut self, job: &Job) -> ControlFlow<()> {
-        let mut row = job_to_wire(job, self.with_details);
+    fn add(&mut self, job: &Job, skipped: Skipped) -> ControlFlow<()> {
+        let mut row = job_to_wire(job, skipped, self.with_details);
         if self.with_details {
             row.options = Some(Box::new(options::to_wire(job)));
         }
@@ -209,14 +211,15 @@ const RECORD_BYTES: usize = 200;
 #[derive(Clone)]
 struct Counter {
     tally: Tally,
-    now_ms: u64,
+    now: LogTime,
 }
 
 impl Collector for Counter {
-    fn add(&mut self, job: &Job) -> ControlFlow<()> {
+    fn add(&mut self, job: &Job, _: Skipped) -> ControlFlow<()> {
         let error = job.end.error.as_deref().unwrap_or_default();
         self.tally.add_bytes((RECORD_BYTES + job.payload_bytes() + job.end.result.len() + error.len()) as u64);
-        self.tally.add_timing(wire::JobTiming::of_job(job.state, job.run_at_ms, job.expires_at_ms(), self.now_ms));
+        let expires_at_ms = job.expires_at_ms().map(u64::from);
+        self.tally.add_timing(wire::JobTiming::of_job(job.state, job.run_at_ms.0, expires_at_ms, self.now.0));
         self.tally.add_group(wire::JobGroup {
             state: job.state.number().into(),
             handler: job.handler.to_string(),
@@ -236,7 +239,7 @@ async fn count(search: &Search<'_, Group>, before: JobId, mut as_of: AsOf) -> Re
     let mut tally = Tally::default();
     let mut next = Some(before);
     while let Some(before) = next {
-        let step = search.step(before, Counter { tally: Tally::default(), now_ms: search.now_ms }).await?;
+        let step = search.step(before, Counter { tally: Tally::default(), now: search.now }).await?;
         reply.applied = *as_of.applied.entry(search.group.id()).or_insert(step.read.index);
         reply.scanned += step.searched.jobs;
         tally.add_summary(step.found.tally.into_summary());

@@ -5,6 +5,7 @@ use std::{collections::VecDeque, convert::Infallible, sync::Mutex};
 use raftdeck_cross_group::{LocalGroup as _, PeerError};
 use raftdeck_jobs::{Job, JobId, Jobs, SubmitOrder};
 use raftdeck_replica::storage::jobs::search::newest_finished;
+use raftdeck_types::LogTime;
 
 use crate::api::jobs::group::Group;
 
@@ -12,7 +13,7 @@ use crate::api::jobs::group::Group;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Position {
     /// The submit time according to the group's [`SubmitOrder`].
-    pub(crate) submitted_at_ms: u64,
+    pub(crate) submitted_at_ms: LogTime,
     pub(crate) id: u64,
 }
 
@@ -43,7 +44,11 @@ fn newest_in_memory(jobs: &Jobs, before: JobId, order: &SubmitOrder) -> Option<P
 }
 
 /// Returns the submit time of the newest job with an ID below `before`, if there is one.
-pub(super) async fn time_before(group: &Group, before: JobId, order: &SubmitOrder) -> Result<Option<u64>, PeerError> {
+pub(super) async fn time_before(
+    group: &Group,
+    before: JobId,
+    order: &SubmitOrder,
+) -> Result<Option<LogTime>, PeerError> {
     let in_memory = group.read_jobs(move |jobs, _| newest_in_memory(jobs, before, &jobs.submit_order())).await?;
     let on_disk = group.read_state_db(move |conn, _| newest_finished(conn, before)).await?;
     Ok(in_memory.max(on_disk.map(|job| position_of(&job, order))).map(|newest| newest.submitted_at_ms))

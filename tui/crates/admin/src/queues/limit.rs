@@ -9,7 +9,7 @@ use raftdeck_shared::{
     wire::{QueueLimits, Rate, SetLimitsRequest},
 };
 use raftdeck_text::{duration, ms};
-use raftdeck_types::{Subject, queue_name};
+use raftdeck_types::{Millis, Subject, queue_name};
 use serde::Serialize;
 
 use super::{
@@ -109,14 +109,14 @@ impl Limit {
 /// Runs the same validation as the node, so that a dry run fails whenever the limits are invalid.
 fn validate(limits: &QueueLimits) -> Result<(), raftdeck_jobs::Invalid> {
     queue_name(Subject::QueueName, &limits.queue)?;
-    let rate = |Rate { jobs, period_ms }| raftdeck_jobs::Rate { jobs, period_ms };
+    let rate = |Rate { jobs, period_ms }| raftdeck_jobs::Rate { jobs, period_ms: Millis(period_ms) };
     let limits = raftdeck_jobs::QueueLimits {
         running: limits.running,
         rate: limits.rate.map(rate),
         running_per_key: limits.running_per_key,
         rate_per_key: limits.rate_per_key.map(rate),
         waiting: limits.waiting,
-        max_wait_ms: limits.max_wait_ms,
+        max_wait_ms: limits.max_wait_ms.map(Millis),
         max_discarded_ppm: limits.max_discarded_ppm,
     };
     limits.validate()

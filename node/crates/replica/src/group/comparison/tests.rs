@@ -8,6 +8,7 @@ use raftdeck_jobs::{
 use raftdeck_keys::{Action, Alarm, AlarmKind, Delete, LeaseId, Op as KeyOp, Put, Span};
 use raftdeck_placement::{Op as PlacementOp, Table, Zone};
 use raftdeck_state_machine::{Call, LogFormat, digest};
+use raftdeck_types::{Millis, Stamp, WallTime};
 
 use super::*;
 use crate::group::{Command, GroupOp, Machine};
@@ -17,16 +18,17 @@ fn operations() -> Vec<GroupOp> {
     let job =
         |queue: &str| NewJob { queue: queue.into(), handler: "h".into(), payload: "p".into(), ..NewJob::default() };
     let keyed = NewJob { idempotency_key: Some("i".into()), ..job("a") };
-    let unique = Unique { key: "u".into(), until: Until::Time { period_ms: 60_000 }, if_exists: IfExists::default() };
+    let unique =
+        Unique { key: "u".into(), until: Until::Time { period_ms: Millis(60_000) }, if_exists: IfExists::default() };
     let weight = JobOption::Weight { weight: 2, turn: 0 };
     let options = vec![JobOption::Unique(unique), JobOption::Key("k".into()), weight, JobOption::Batch("b".into())];
-    let limits = QueueLimits { rate: Some(Rate { jobs: 9, period_ms: 60_000 }), ..QueueLimits::default() };
+    let limits = QueueLimits { rate: Some(Rate { jobs: 9, period_ms: Millis(60_000) }), ..QueueLimits::default() };
     let claim = Claim {
         worker: "w".into(),
         queues: vec!["a".into()],
         handlers: vec!["h".into()],
         max_jobs: 1,
-        lease_ms: 60_000,
+        lease_ms: Millis(60_000),
         round_robin: false,
     };
     let after = JobOption::After { job: JobId(1), if_failed: Default::default() };
@@ -41,8 +43,8 @@ fn operations() -> Vec<GroupOp> {
         job: job("s"),
         overlap: Overlap::default(),
         catch_up: CatchUp::default(),
-        catch_up_ms: 60_000,
-        jitter_ms: 0,
+        catch_up_ms: Millis(60_000),
+        jitter_ms: Millis::ZERO,
         start_ms: None,
         end_ms: None,
         extras: Default::default(),
@@ -64,7 +66,7 @@ fn operations() -> Vec<GroupOp> {
             labels: BTreeMap::new(),
             stopping: false,
         }),
-        JobOp::Purge(Purge { queue: None, state: None, older_than_ms: 0 }),
+        JobOp::Purge(Purge { queue: None, state: None, older_than_ms: Millis::ZERO }),
         JobOp::OPEN_SESSION,
     ];
     let keys = [
@@ -83,8 +85,11 @@ fn operations() -> Vec<GroupOp> {
 fn operations_of_teams() -> [JobOp; 4] {
     let job = |number: u32| {
         let key = raftdeck_jobs::Name::from(number.to_string());
-        let unique =
-            Unique { key: key.clone(), until: Until::Time { period_ms: 60_000 }, if_exists: IfExists::default() };
+        let unique = Unique {
+            key: key.clone(),
+            until: Until::Time { period_ms: Millis(60_000) },
+            if_exists: IfExists::default(),
+        };
         (NewJob { handler: "h".into(), ..NewJob::default() }, vec![JobOption::Unique(unique), JobOption::Key(key)])
     };
     let submit = JobOp::Submit(Submit::with_options((0..raftdeck_jobs::limits::STEP_MOVES_MAX).map(job).collect()));
@@ -98,7 +103,7 @@ fn operations_of_teams() -> [JobOp; 4] {
             queues: Vec::new(),
             handlers,
             max_jobs: 1,
-            lease_ms: 60_000,
+            lease_ms: Millis(60_000),
             round_robin: true,
         }),
         JobOp::SetLimits(SetLimits { queue: "default".into(), limits }),
@@ -112,7 +117,7 @@ fn the_same_entries_give_the_same_hashes_in_every_build_of_a_format() {
     let mut unused: BTreeSet<&str> = machine.tables().iter().map(|table| table.schema().table).collect();
     let mut hashes = Vec::new();
     for (index, op) in (1..).zip(operations()) {
-        machine.apply(index, &Command::of(index * 1000, op, None));
+        machine.apply(index, &Command::of(Stamp(index * 1000), op, None));
         hashes.push(hash(&machine).hash);
         for changes in machine.take_changes().tables.iter().filter(|changes| !changes.put.is_empty()) {
             unused.remove(changes.schema.table);
@@ -127,51 +132,55 @@ fn the_same_entries_give_the_same_hashes_in_every_build_of_a_format() {
         JobOp::Relay(Relay::Keep { event: "e".into(), groups: vec![2] }).into(),
         GroupOp::from(PlacementOp::Found(raftdeck_raft::Origin::new(0, 1, NodeId(1)))),
     ] {
-        machine.apply(machine.applied() + 1, &Command::of(0, op, None));
+        machine.apply(machine.applied() + 1, &Command::of(Stamp::ZERO, op, None));
     }
     let delete = Action::Delete(Delete { span: Span::prefix(""), returns_previous: true });
     for op in [KeyOp::Pieces { work: 1 }.into(), KeyOp::Do(delete).into(), GroupOp::from(JobOp::Tick)] {
-        machine.apply(machine.applied() + 1, &Command::of(0, op, None));
+        machine.apply(machine.applied() + 1, &Command::of(Stamp::ZERO, op, None));
     }
-    machine.apply(machine.applied() + 1, &Command { elapsed_ms: Some(7), ..Command::of(99_000, JobOp::Tick, None) });
+    machine.apply(
+        machine.applied() + 1,
+        &Command { elapsed_ms: Some(Millis(7)), ..Command::of(Stamp(99_000), JobOp::Tick, None) },
+    );
     let parent = machine.service().jobs.live().last().unwrap().id;
     let child = (NewJob::default(), vec![JobOption::After { job: parent, if_failed: Default::default() }]);
     let parents = Parents { results: [(parent, "r".into())].into(), ..Parents::default() };
     let submit = Submit { jobs: vec![child], read: Some(Readings { parents, lock: None }) };
-    machine.apply(machine.applied() + 1, &Command::of(0, JobOp::Submit(submit), None));
+    machine.apply(machine.applied() + 1, &Command::of(Stamp::ZERO, JobOp::Submit(submit), None));
     let long = Put { key: "long".into(), value: vec![7; 1000].into(), ..Put::default() };
     while machine.service().keys.in_flight().is_some() {
-        machine.apply(machine.applied() + 1, &Command::of(0, JobOp::Tick, None));
+        machine.apply(machine.applied() + 1, &Command::of(Stamp::ZERO, JobOp::Tick, None));
     }
     let no_alarm = KeyOp::Alarm { alarm: Alarm { member: 1, kind: AlarmKind::NoSpace }, is_raised: false };
     for op in [no_alarm, KeyOp::Do(Action::Put(long))] {
-        machine.apply(machine.applied() + 1, &Command::of(0, op, None));
+        machine.apply(machine.applied() + 1, &Command::of(Stamp::ZERO, op, None));
     }
-    machine.apply(machine.applied() + 1, &Command::of(0, GroupOp::Upgrade(LogFormat::NEWEST), None));
+    machine.apply(machine.applied() + 1, &Command::of(Stamp::ZERO, GroupOp::Upgrade(LogFormat::NEWEST), None));
     let change = raftdeck_users::Change::Grant(raftdeck_users::Grant::of(raftdeck_users::Role::Worker));
     let grant = GroupOp::Users(Box::new(raftdeck_users::Op { user: "u".into(), change }));
-    let certificate = raftdeck_users::Certificate { kind: raftdeck_users::CertificateKind::Etcd, expires_ms: u64::MAX };
+    let certificate =
+        raftdeck_users::Certificate { kind: raftdeck_users::CertificateKind::Etcd, expires_ms: WallTime::MAX };
     let record =
         raftdeck_users::Op { user: "u".into(), change: raftdeck_users::Change::RecordCertificate(certificate) };
-    machine.apply(machine.applied() + 1, &Command::of(0, GroupOp::Users(Box::new(record)), None));
+    machine.apply(machine.applied() + 1, &Command::of(Stamp::ZERO, GroupOp::Users(Box::new(record)), None));
     for trail in raftdeck_users::audit::Trail::ALL {
         let note = raftdeck_users::audit::Note { trail, request: Vec::new(), records_refusal: true };
         let audited = Call { audit: Some(note.into()), ..Call::of(grant.clone()) };
-        machine.apply(machine.applied() + 1, &Command::of_call(0, audited));
+        machine.apply(machine.applied() + 1, &Command::of_call(Stamp::ZERO, audited));
     }
 
     let settings = raftdeck_placement::ConfigChange::Settings("s".into());
-    machine.apply(machine.applied() + 1, &Command::of(0, PlacementOp::Configure(settings), None));
-    machine.apply(machine.applied() + 1, &Command::of(0, PlacementOp::Agree("s".into()), None));
+    machine.apply(machine.applied() + 1, &Command::of(Stamp::ZERO, PlacementOp::Configure(settings), None));
+    machine.apply(machine.applied() + 1, &Command::of(Stamp::ZERO, PlacementOp::Agree("s".into()), None));
     let files = PlacementOp::RecordFiles(raftdeck_placement::RecordedFiles::default());
-    machine.apply(machine.applied() + 1, &Command::of(0, files, None));
+    machine.apply(machine.applied() + 1, &Command::of(Stamp::ZERO, files, None));
     for op in operations_of_teams() {
-        machine.apply(machine.applied() + 1, &Command::of_call(0, Call::of(op).by("u")));
+        machine.apply(machine.applied() + 1, &Command::of_call(Stamp::ZERO, Call::of(op).by("u")));
     }
-    machine.apply(machine.applied() + 1, &Command::of(0, PlacementOp::Hold(true), None));
-    machine.apply(machine.applied() + 1, &Command::of(0, GroupOp::Rewind(5_000), None));
+    machine.apply(machine.applied() + 1, &Command::of(Stamp::ZERO, PlacementOp::Hold(true), None));
+    machine.apply(machine.applied() + 1, &Command::of(Stamp::ZERO, GroupOp::Rewind(Millis(5_000)), None));
     let retire = raftdeck_users::Op { user: "u".into(), change: raftdeck_users::Change::Retire };
-    machine.apply(machine.applied() + 1, &Command::of(0, GroupOp::Users(Box::new(retire)), None));
+    machine.apply(machine.applied() + 1, &Command::of(Stamp::ZERO, GroupOp::Users(Box::new(retire)), None));
     machine.await_epoch(1);
     for changes in machine.take_changes().tables {
         unused.remove(changes.schema.table);

@@ -2,6 +2,7 @@
 
 use raftdeck_raft::{Entry, Index, NodeId, RoleKind};
 use raftdeck_state_machine::{At, Operation as _, SESSION_TTL_MS, SessionCall};
+use raftdeck_types::{LogTime, Millis, ReplicaTime};
 use serde::{Deserialize, Serialize};
 
 use super::{Replica, proposals::ProposedEntry, sharing::can_share};
@@ -40,10 +41,10 @@ impl Replica {
         call: Call,
         wait_ticks: u64,
         proposals: &mut Vec<ProposedEntry>,
-        now_ms: u64,
+        now: ReplicaTime,
         effects: &mut Effects,
     ) {
-        if self.handle_retry(ticket, &call, proposals, now_ms, effects) {
+        if self.handle_retry(ticket, &call, proposals, now, effects) {
             return;
         }
         let until_tick = self.ticks + wait_ticks;
@@ -59,14 +60,14 @@ impl Replica {
                 if wait_ticks > 0 {
                     self.long_polls.proposed(ticket, call.clone(), until_tick);
                 }
-                self.add_to_proposals(proposals, now_ms, Some(ticket), call);
+                self.add_to_proposals(proposals, now, Some(ticket), call);
             }
         }
     }
 
-    /// Predicts what would happen to a call if it were requested now. `unix_ms` is the wall clock.
+    /// Predicts what would happen to a call if it were requested now. `unix_ms` is this node's estimate of the time.
     #[must_use]
-    pub fn predict(&self, call: &Call, unix_ms: u64) -> Prediction {
+    pub fn predict(&self, call: &Call, unix_ms: LogTime) -> Prediction {
         let machine = &self.machine;
         if let Some(session) = call.session {
             if machine.has_run(session) || self.long_polls.in_flight().any(|poll| poll.session == call.session) {
@@ -90,8 +91,8 @@ impl Replica {
 
     /// Returns whether the call's session has been idle for `duration_ms`. We add the time since the last entry,
     /// because sessions only expire through entries, and an idle group writes none.
-    pub(super) fn is_idle_for(&self, call: SessionCall, duration_ms: u64, unix_ms: u64) -> bool {
-        let unlogged_ms = unix_ms.saturating_sub(self.machine.now_ms());
+    pub(super) fn is_idle_for(&self, call: SessionCall, duration_ms: Millis, unix_ms: LogTime) -> bool {
+        let unlogged_ms = unix_ms - self.machine.now();
         self.machine.idle_ms(call.session).is_some_and(|idle_ms| idle_ms + unlogged_ms >= duration_ms)
     }
 
@@ -99,7 +100,7 @@ impl Replica {
     fn has_conflict(&self, op: &GroupOp) -> bool {
         let GroupOp::Jobs(op @ raftdeck_jobs::Op::Submit(submit)) = op else { return false };
         let state = self.machine.service();
-        let at = At { index: self.machine.applied(), now_ms: self.machine.now_ms() };
+        let at = At { index: self.machine.applied(), now: self.machine.now() };
         state.jobs.conflict(submit, at).or_else(|| state.fenced(op, at)).is_some()
     }
 

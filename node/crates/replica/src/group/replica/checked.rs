@@ -66,12 +66,13 @@ impl CheckedCommands {
 mod tests {
     use raftdeck_jobs::{NewJob, Op, Submit};
     use raftdeck_raft::Term;
+    use raftdeck_types::Stamp;
 
     use super::*;
 
     fn submit(bytes: usize) -> Command {
         Command::of(
-            1,
+            Stamp(1),
             Op::Submit(Submit::of(vec![NewJob { payload: vec![1; bytes].into(), ..NewJob::default() }])),
             None,
         )

@@ -2,6 +2,7 @@
 
 use raftdeck_raft::{Index, NodeId, Origin, ProposeError, RoleKind};
 use raftdeck_state_machine::{Feature, LogFormat, Operation as _, Service};
+use raftdeck_types::{LogTime, ReplicaTime, Stamp};
 use raftdeck_users::audit;
 
 use super::{
@@ -30,7 +31,7 @@ pub(super) struct ProposedEntry {
 }
 
 impl ProposedEntry {
-    fn new(stamp_ms: u64) -> Self {
+    fn new(stamp_ms: Stamp) -> Self {
         let command = Command { stamp_ms, elapsed_ms: None, calls: Vec::new() };
         Self { command, weight_bytes: 0, tickets: Tickets::default(), polls: Vec::new() }
     }
@@ -76,50 +77,50 @@ fn add_leader_op(proposals: &mut [ProposedEntry], op: GroupOp) {
 impl Replica {
     /// Returns whether to propose a tick entry: none is in flight, and a tick would change the state or a state
     /// comparison needs more entries.
-    pub(super) fn needs_tick_entry(&mut self, now_ms: u64, proposals: &[ProposedEntry]) -> bool {
+    pub(super) fn needs_tick_entry(&mut self, now: ReplicaTime, proposals: &[ProposedEntry]) -> bool {
         self.raft.role() == RoleKind::Leader
             && self.tick_in_flight.is_none()
             && !proposals.iter().any(ProposedEntry::is_tick)
-            && self.tick_due_ms().is_some_and(|due_ms| due_ms <= self.stamp_ms(now_ms))
+            && self.tick_due_ms().is_some_and(|due_ms| due_ms <= self.stamp_ms(now))
     }
 
     /// Returns the stamp at which the next tick entry is due.
-    pub(super) fn tick_due_ms(&self) -> Option<u64> {
+    pub(super) fn tick_due_ms(&self) -> Option<Stamp> {
         if self.comparison.is_behind(Index(self.machine.applied())) || self.machine.awaits_epoch() {
-            return Some(0);
+            return Some(Stamp::ZERO);
         }
-        let retention_due_ms = self.retention_due_ms.filter(|due_ms| *due_ms > self.machine.now_ms());
+        let retention_due_ms = self.retention_due_ms.filter(|due_ms| *due_ms > self.machine.now());
         let due_ms = self.machine.service().next_due_ms().into_iter().chain(retention_due_ms).min()?;
-        Some(due_ms.saturating_add(self.machine.stamp_offset_ms()))
+        Some(due_ms.to_stamp(self.machine.stamp_offset_ms()))
     }
 
     /// Sets the log time by which retention needs another entry. Finished jobs only age through entries.
-    pub(crate) fn set_retention_due(&mut self, due_ms: Option<u64>) {
+    pub(crate) fn set_retention_due(&mut self, due_ms: Option<LogTime>) {
         self.retention_due_ms = due_ms;
     }
 
     /// Proposes to set log time back, if the majority's clocks are behind it.
-    pub(super) fn propose_rewind(&mut self, proposals: &mut Vec<ProposedEntry>, now_ms: u64) {
-        if let Some(offset_ms) = self.log_time.take_rewind(&self.raft, now_ms) {
-            self.add_to_proposals(proposals, now_ms, None, Call::of(GroupOp::Rewind(offset_ms)));
+    pub(super) fn propose_rewind(&mut self, proposals: &mut Vec<ProposedEntry>, now: ReplicaTime) {
+        if let Some(offset_ms) = self.log_time.take_rewind(&self.raft, now) {
+            self.add_to_proposals(proposals, now, None, Call::of(GroupOp::Rewind(offset_ms)));
         }
     }
 
     /// Returns the stamp for an entry that is proposed now.
-    pub(super) fn stamp_ms(&mut self, now_ms: u64) -> u64 {
-        self.log_time.now(self.raft.membership(), now_ms).max(self.machine.stamp_ms())
+    pub(super) fn stamp_ms(&mut self, now: ReplicaTime) -> Stamp {
+        self.log_time.now(self.raft.membership(), now).max(self.machine.stamp_ms())
     }
 
     /// Adds a call to the last proposal, or to a new proposal if the last one is full or cannot take this call.
     pub(super) fn add_to_proposals(
         &mut self,
         proposals: &mut Vec<ProposedEntry>,
-        now_ms: u64,
+        now: ReplicaTime,
         ticket: Option<Ticket>,
         call: Call,
     ) {
         if proposals.last().is_none_or(|last| !last.accepts(&call.op)) {
-            proposals.push(ProposedEntry::new(self.stamp_ms(now_ms)));
+            proposals.push(ProposedEntry::new(self.stamp_ms(now)));
         }
         if let Some(session) = retryable_session(&call) {
             self.originals.insert(session, Original::Proposed);
@@ -128,10 +129,10 @@ impl Replica {
     }
 
     /// Proposes the audit log entry for a membership change that was appended in this round.
-    pub(super) fn propose_change_audit(&mut self, proposals: &mut Vec<ProposedEntry>, now_ms: u64) {
+    pub(super) fn propose_change_audit(&mut self, proposals: &mut Vec<ProposedEntry>, now: ReplicaTime) {
         if let Some(note) = self.changes.take_audit_note() {
             let record = GroupOp::Record(Box::new((*note, audit::Outcome::Done(String::new()))));
-            self.add_to_proposals(proposals, now_ms, None, Call::of(record));
+            self.add_to_proposals(proposals, now, None, Call::of(record));
         }
     }
 
@@ -149,7 +150,7 @@ impl Replica {
         let stamp_ms = proposals[0].command.stamp_ms;
         add_leader_op(
             proposals,
-            raftdeck_placement::Op::Found(Origin::new(origin.generation, stamp_ms, self.raft.id())).into(),
+            raftdeck_placement::Op::Found(Origin::new(origin.generation, stamp_ms.0, self.raft.id())).into(),
         );
     }
 
@@ -185,7 +186,7 @@ impl Replica {
 
     /// Starts an entry for a new format or new settings if no client request provides one. A log that has never been
     /// used waits for its first client instead.
-    pub(super) fn propose_if_idle(&mut self, proposals: &mut Vec<ProposedEntry>, now_ms: u64) {
+    pub(super) fn propose_if_idle(&mut self, proposals: &mut Vec<ProposedEntry>, now: ReplicaTime) {
         let is_idle = proposals.is_empty() && self.raft.log().last().0 == Index(self.machine.applied());
         if self.raft.role() != RoleKind::Leader || !is_idle || (self.agreement.is_empty() && self.upgrade().is_none()) {
             return;
@@ -197,22 +198,22 @@ impl Replica {
             || state.placement.table().is_some()
             || state.placement.followed().is_some();
         if was_used {
-            proposals.push(ProposedEntry::new(self.stamp_ms(now_ms)));
+            proposals.push(ProposedEntry::new(self.stamp_ms(now)));
         }
     }
 
     /// Puts the length of the leaderless period before the first proposals of a term, to extend key leases.
-    fn add_outage(&mut self, proposals: &mut Vec<ProposedEntry>, now_ms: u64) {
+    fn add_outage(&mut self, proposals: &mut Vec<ProposedEntry>, now: ReplicaTime) {
         if self.raft.role() != RoleKind::Leader {
             return;
         }
         // We don't know the length of a tick here, so we derive it from the time and the ticks since the replica
         // started.
         let term = self.raft.term();
-        let election_ms = self.election_ticks * now_ms / self.ticks.max(1);
-        self.outage.record_leading(term, now_ms, election_ms);
+        let election_ms = self.election_ticks * (now - ReplicaTime::ZERO) / self.ticks.max(1);
+        self.outage.record_leading(term, now, election_ms);
         if let Some(first) = proposals.first()
-            && let Some(ms) = self.outage.end(term, now_ms, election_ms)
+            && let Some(ms) = self.outage.end(term, now, election_ms)
             && self.machine.service().keys.lease_count() > 0
         {
             let op = raftdeck_keys::Op::Outage { ms }.sent_by(&raftdeck_keys::Sender::Node);
@@ -224,18 +225,18 @@ impl Replica {
 
     /// Adds the leader's own operations to the proposals, and appends them to the log. If the core refuses them,
     /// refuses all their requests.
-    pub(super) fn propose(&mut self, mut proposals: Vec<ProposedEntry>, now_ms: u64, effects: &mut Effects) {
-        self.add_outage(&mut proposals, now_ms);
+    pub(super) fn propose(&mut self, mut proposals: Vec<ProposedEntry>, now: ReplicaTime, effects: &mut Effects) {
+        self.add_outage(&mut proposals, now);
         let Some(stamp_ms) = proposals.last().map(|last| last.command.stamp_ms) else { return };
         self.add_upgrade(&mut proposals);
         self.add_origin(&mut proposals);
         self.add_settings(&mut proposals);
         // If no command in the log has an elapsed time yet, pass no term, so that this one gets it.
         let term = self.machine.format().has(Feature::SteadyTime).then(|| self.raft.term());
-        self.log_time.add_elapsed(proposals.iter_mut().map(|p| &mut p.command), term, now_ms);
+        self.log_time.add_elapsed(proposals.iter_mut().map(|p| &mut p.command), term, now);
         let refused = match self.raft.propose(proposals.iter().map(|p| p.command.encode()).collect()) {
             Ok((term, first)) => {
-                self.log_time.proposed(term, stamp_ms, now_ms);
+                self.log_time.proposed(term, stamp_ms, now);
                 // Record what each new entry contains, and who is waiting for it.
                 for (index, proposal) in (first.0..).map(Index).zip(proposals) {
                     if proposal.is_tick() {

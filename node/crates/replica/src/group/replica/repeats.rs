@@ -6,6 +6,7 @@
 
 use raftdeck_raft::{EntryKind, Index, RoleKind};
 use raftdeck_state_machine::{Answer, Operation as _, SESSION_TTL_MS, SessionCall};
+use raftdeck_types::ReplicaTime;
 
 use super::{Replica, proposals::ProposedEntry};
 use crate::group::{Applied, Call, Command, Effects, Ticket};
@@ -53,7 +54,7 @@ impl Replica {
         ticket: Ticket,
         call: &Call,
         proposals: &mut [ProposedEntry],
-        now_ms: u64,
+        now: ReplicaTime,
         effects: &mut Effects,
     ) -> bool {
         if self.raft.role() != RoleKind::Leader || !self.raft.has_recent_contact() {
@@ -62,7 +63,7 @@ impl Replica {
         let Some(session) = retryable_session(call) else { return false };
         if let Some(Answer { index, reply }) = self.machine.cached_answer(session, &call.op) {
             // Only an entry can renew or end a session, so the retry goes through the log if the session is old.
-            let log_ms = self.stamp_ms(now_ms) - self.machine.stamp_offset_ms();
+            let log_ms = self.stamp_ms(now).to_log(self.machine.stamp_offset_ms());
             if self.is_idle_for(session, SESSION_TTL_MS / 2, log_ms) {
                 return false;
             }

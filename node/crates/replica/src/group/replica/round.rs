@@ -3,6 +3,7 @@
 
 use raftdeck_raft::{Body, Entry, EntryKind, Envelope, Index, MessageRefusal, RoleKind, StateHash};
 use raftdeck_state_machine::Operation as _;
+use raftdeck_types::{Millis, ReplicaTime};
 
 use super::Replica;
 use crate::group::{
@@ -14,15 +15,15 @@ use crate::group::{
 impl Replica {
     /// Handles a batch of inputs and returns their combined effects.
     ///
-    /// `now_ms` is the monotonic time since the replica was created.
-    pub fn handle(&mut self, now_ms: u64, inputs: impl IntoIterator<Item = Input>) -> Effects {
-        self.handle_for(now_ms, inputs, |_| false)
+    /// `now` is the monotonic time since the replica was created.
+    pub fn handle(&mut self, now: ReplicaTime, inputs: impl IntoIterator<Item = Input>) -> Effects {
+        self.handle_for(now, inputs, |_| false)
     }
 
     /// Like [`Replica::handle`], but drops a long poll without an answer if `is_gone` says that its client has left.
     pub fn handle_for(
         &mut self,
-        now_ms: u64,
+        now: ReplicaTime,
         inputs: impl IntoIterator<Item = Input>,
         mut is_gone: impl FnMut(Ticket) -> bool,
     ) -> Effects {
@@ -32,14 +33,14 @@ impl Replica {
         // Feed the inputs to the core. Requests are only collected in `proposals`, so that they can share entries.
         for input in inputs {
             match input {
-                Input::Clock(node, unix_ms) => self.log_time.record_reading(node, unix_ms, now_ms),
+                Input::Clock(node, unix_ms) => self.log_time.record_reading(node, unix_ms, now),
                 Input::DiskSpace(node, low) => self.disk_spaces.record(node, low),
                 Input::SkippedTicks(count) => self.skip_ticks(count, &mut is_gone),
                 Input::Tick => {
                     self.ticks += 1;
-                    self.compare_clocks(now_ms);
+                    self.compare_clocks(now);
                     self.raft.tick();
-                    self.progress.tick(&self.raft, now_ms);
+                    self.progress.tick(&self.raft, now);
                     // Adding up the memory of all tables would be most of the cost of a tick.
                     if self.compaction.excess_bytes(&self.raft) > 0 || self.raft.log().archive().count() > 0 {
                         let free_bytes = self.free_bytes();
@@ -48,20 +49,20 @@ impl Replica {
                     self.comparison.tick(self.ticks, &mut self.raft, &self.machine);
                     // A former leader gives up on requests that have waited too long. If it was deposed, it soon gives
                     // up on all of them.
-                    let now = self.ticks;
+                    let ticks = self.ticks;
                     let limit = self.unknown_after_ticks;
-                    let is_deposed = self.give_up_at_tick.take_if(|tick| *tick <= now).is_some();
-                    self.give_up_waiting(|since_tick| is_deposed || now - since_tick > limit, &mut effects);
+                    let is_deposed = self.give_up_at_tick.take_if(|tick| *tick <= ticks).is_some();
+                    self.give_up_waiting(|since_tick| is_deposed || ticks - since_tick > limit, &mut effects);
                     let applied = Index(self.machine.applied());
                     self.long_polls.sweep(1, &mut is_gone);
                     self.long_polls.expire(&self.raft, applied, self.ticks, &mut effects.replies);
-                    self.propose_rewind(&mut proposals, now_ms);
-                    if self.needs_tick_entry(now_ms, &proposals) {
-                        self.add_to_proposals(&mut proposals, now_ms, None, Call::of(GroupOp::TICK));
+                    self.propose_rewind(&mut proposals, now);
+                    if self.needs_tick_entry(now, &proposals) {
+                        self.add_to_proposals(&mut proposals, now, None, Call::of(GroupOp::TICK));
                     }
-                    self.propose_if_idle(&mut proposals, now_ms);
+                    self.propose_if_idle(&mut proposals, now);
                 }
-                Input::Message(envelope) => self.receive(envelope, now_ms, &mut effects),
+                Input::Message(envelope) => self.receive(envelope, now, &mut effects),
                 Input::Persisted(seq) => {
                     self.durable = self.durable.max(seq);
                     self.raft.persisted(seq);
@@ -88,7 +89,7 @@ impl Replica {
                 }
                 Input::GuardedChange(ticket, change, mode) => {
                     let waiting = Waiting { ticket, since_tick: self.ticks };
-                    if let Err(refused) = self.quorum_guard.hold(&mut self.raft, waiting, change, mode, now_ms) {
+                    if let Err(refused) = self.quorum_guard.hold(&mut self.raft, waiting, change, mode, now) {
                         effects.answers.push((ticket, Err(refused)));
                     }
                 }
@@ -106,11 +107,11 @@ impl Replica {
                 Input::ChunkRead(to, chunk) => self.raft.chunk_read(to, chunk),
                 Input::ChunkStored(id, bytes) => self.raft.chunk_stored(id, bytes),
                 Input::SnapshotInstalled(meta, machine) => {
-                    self.log_time.received(now_ms);
+                    self.log_time.received(now);
                     self.snapshot_installed(meta, *machine, &mut effects);
                 }
                 Input::SnapshotRefused(id) => self.raft.snapshot_refused(id),
-                Input::Request(ticket, call) => self.request(ticket, call, 0, &mut proposals, now_ms, &mut effects),
+                Input::Request(ticket, call) => self.request(ticket, call, 0, &mut proposals, now, &mut effects),
                 Input::Wait(ticket, call, ticks) => {
                     // A long poll replaces any earlier long poll of its session.
                     if let Some(session) = call.session {
@@ -122,7 +123,7 @@ impl Replica {
                             self.long_polls.expire_proposed(session);
                         }
                     }
-                    self.request(ticket, call, ticks, &mut proposals, now_ms, &mut effects);
+                    self.request(ticket, call, ticks, &mut proposals, now, &mut effects);
                 }
             }
         }
@@ -131,20 +132,20 @@ impl Replica {
             self.give_up_waiting(|_| true, &mut effects);
         }
         // Add the work that was waiting for this round: guarded membership changes, and long polls that can get a job.
-        self.quorum_guard.decide(&mut self.raft, &self.progress, &mut self.changes, now_ms, &mut effects.answers);
-        self.propose_change_audit(&mut proposals, now_ms);
-        self.share_jobs(&mut proposals, now_ms);
+        self.quorum_guard.decide(&mut self.raft, &self.progress, &mut self.changes, now, &mut effects.answers);
+        self.propose_change_audit(&mut proposals, now);
+        self.share_jobs(&mut proposals, now);
         let ahead = proposals.iter().flat_map(|proposal| &proposal.command.calls).map(|call| &call.op);
         let woken = self.long_polls.wake(self.machine.service(), &ahead, &mut is_gone);
         for (ticket, call) in woken {
-            self.add_to_proposals(&mut proposals, now_ms, Some(ticket), call);
+            self.add_to_proposals(&mut proposals, now, Some(ticket), call);
         }
         // Append the proposals, then apply whatever has been committed.
-        self.propose(proposals, now_ms, &mut effects);
+        self.propose(proposals, now, &mut effects);
         self.execute(&mut effects);
         self.log_time.set_offset(self.machine.stamp_offset_ms());
         if self.machine.stamp_ms() != stamp_ms {
-            self.log_time.applied(self.machine.stamp_ms(), self.raft.role() == RoleKind::Leader, now_ms);
+            self.log_time.applied(self.machine.stamp_ms(), self.raft.role() == RoleKind::Leader, now);
         }
         effects
     }
@@ -164,7 +165,7 @@ impl Replica {
     /// Returns the number of ticks until a request or the state machine needs a tick, or `None` if neither has a
     /// deadline. The core's timers are not included.
     #[must_use]
-    pub fn ticks_until_due(&self, now_ms: u64, tick_ms: u64) -> Option<u64> {
+    pub fn ticks_until_due(&self, now: ReplicaTime, tick_ms: Millis) -> Option<u64> {
         if self.raft.role() != RoleKind::Leader {
             // A former leader gives up its requests at a tick.
             return (self.unanswered() > 0).then_some(1);
@@ -173,8 +174,8 @@ impl Replica {
             return Some(1); // This leader may have to hand over.
         }
         let long_poll_ticks = self.long_polls.first_deadline().map(|tick| tick.saturating_sub(self.ticks));
-        let stamp_ms = self.log_time.estimate(now_ms);
-        let machine_ticks = self.tick_due_ms().map(|due_ms| due_ms.saturating_sub(stamp_ms).div_ceil(tick_ms));
+        let stamp_ms = self.log_time.estimate(now);
+        let machine_ticks = self.tick_due_ms().map(|due_ms| (due_ms - stamp_ms).div_ceil(tick_ms));
         long_poll_ticks.into_iter().chain(machine_ticks).min()
     }
 
@@ -189,10 +190,10 @@ impl Replica {
 
     /// Passes a message to the core, unless it contains an entry that this release cannot read. The node would be stuck
     /// once such an entry is committed.
-    fn receive(&mut self, envelope: Envelope, now_ms: u64, effects: &mut Effects) {
+    fn receive(&mut self, envelope: Envelope, now: ReplicaTime, effects: &mut Effects) {
         let entries = if let Body::Append(append) = &envelope.body { &append.entries[..] } else { &[] };
         if entries.iter().any(|entry| matches!(entry.kind, EntryKind::Command(_))) {
-            self.log_time.received(now_ms);
+            self.log_time.received(now);
         }
         if let Some(entry) = entries.iter().find(|entry| !self.checked.check(entry)) {
             return self.raft.refuse(envelope.from, envelope.id, MessageRefusal::Unreadable(entry.index));
@@ -209,7 +210,7 @@ impl Replica {
         let is_from_leader = matches!(envelope.body, Body::Append(_) | Body::Heartbeat { .. });
         self.raft.receive(envelope);
         if is_from_leader && self.raft.leader() == Some(sender.0) {
-            self.outage.record_leader_contact(now_ms);
+            self.outage.record_leader_contact(now);
         }
         if let Some(hash) = state
             && self.comparison.hash_received(sender, hash, &mut self.raft, &self.machine)
@@ -219,11 +220,11 @@ impl Replica {
     }
 
     /// Lets another node lead if this node's clock is off.
-    fn compare_clocks(&mut self, now_ms: u64) {
+    fn compare_clocks(&mut self, now: ReplicaTime) {
         self.log_time.count_ticks(1);
-        self.log_time.compare(&self.raft, now_ms);
+        self.log_time.compare(&self.raft, now);
         self.raft.let_others_campaign(self.log_time.should_delay_campaign());
-        if let Some(successor) = self.log_time.successor(&self.raft, now_ms) {
+        if let Some(successor) = self.log_time.successor(&self.raft, now) {
             self.changes.hand_over(&mut self.raft, successor);
         }
     }

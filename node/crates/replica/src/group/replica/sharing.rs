@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use raftdeck_jobs::{Claim, Name};
+use raftdeck_types::ReplicaTime;
 
 use super::{Replica, proposals::ProposedEntry};
 use crate::group::{Call, Ticket};
@@ -47,7 +48,7 @@ impl Arrivals {
 
 impl Replica {
     /// Proposes each new claim with its share of the jobs. If no job is left for a claim, it waits as a long poll.
-    pub(super) fn share_jobs(&mut self, proposals: &mut Vec<ProposedEntry>, now_ms: u64) {
+    pub(super) fn share_jobs(&mut self, proposals: &mut Vec<ProposedEntry>, now: ReplicaTime) {
         for (key, arrivals) in std::mem::take(&mut self.arrivals.0) {
             // `jobs_left` counts the jobs in all queues, not only those that the claims ask for. A claim may therefore
             // get more than its fair share, but no job is left unclaimed.
@@ -63,7 +64,7 @@ impl Replica {
                 jobs_left -= share;
                 let claim = Claim { max_jobs: share as u32, ..claim_of(&call).clone() };
                 self.long_polls.proposed(ticket, call, until_tick);
-                self.add_to_proposals(proposals, now_ms, Some(ticket), Call::of(raftdeck_jobs::Op::Claim(claim)));
+                self.add_to_proposals(proposals, now, Some(ticket), Call::of(raftdeck_jobs::Op::Claim(claim)));
             }
         }
     }

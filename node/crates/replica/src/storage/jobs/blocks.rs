@@ -115,6 +115,7 @@ mod tests {
     use raftdeck_jobs::{Cancel, Claim, JobId, NewJob, Op, Submit};
     use raftdeck_raft::{Index, LogStart};
     use raftdeck_state_machine::{Command, digest};
+    use raftdeck_types::{Millis, Stamp};
 
     use super::*;
     use crate::{
@@ -136,7 +137,8 @@ mod tests {
 
         fn step(&mut self, op: Op) {
             let index = self.machine.applied() + 1;
-            self.machine.apply(index, &Command { elapsed_ms: Some(10), ..Command::of(10 * index, op, None) });
+            self.machine
+                .apply(index, &Command { elapsed_ms: Some(Millis(10)), ..Command::of(Stamp(10 * index), op, None) });
             let (changes, start) =
                 (self.machine.take_changes(), LogStart { index: Index(index), ..LogStart::default() });
             StateStore::new("x").write(&mut self.conn, &changes, &start).unwrap();
@@ -158,14 +160,21 @@ mod tests {
             let draw = digest(&(seed, number));
             let (queue, priority) = (["a", "bb"][draw as usize % 2].into(), (draw / 2 % 3) as u8);
             let delay_ms = if draw / 6 % 5 == 0 { 500 } else { 0 };
-            NewJob { queue, handler: "h".into(), priority, delay_ms, payload: vec![1; 40].into(), ..NewJob::default() }
+            NewJob {
+                queue,
+                handler: "h".into(),
+                priority,
+                delay_ms: Millis(delay_ms),
+                payload: vec![1; 40].into(),
+                ..NewJob::default()
+            }
         };
         Op::Submit(Submit::of((0..count).map(job).collect()))
     }
 
     fn claim(max_jobs: u32) -> Op {
         let (worker, handlers) = ("w".into(), vec!["h".into()]);
-        Op::Claim(Claim { worker, queues: Vec::new(), handlers, max_jobs, lease_ms: 1_000, round_robin: false })
+        Op::Claim(Claim { worker, queues: Vec::new(), handlers, max_jobs, lease_ms: Millis(1_000), round_robin: false })
     }
 
     #[test]
@@ -180,7 +189,10 @@ mod tests {
             };
             let (mut restored, index) = (own.restored(), own.machine.applied() + 1);
             assert_eq!(restored.service().jobs.live_count(), own.machine.service().jobs.live_count());
-            restored.apply(index, &Command { elapsed_ms: Some(10), ..Command::of(10 * index, op.clone(), None) });
+            restored.apply(
+                index,
+                &Command { elapsed_ms: Some(Millis(10)), ..Command::of(Stamp(10 * index), op.clone(), None) },
+            );
             own.step(op);
             assert_eq!(restored.state_hash(), own.machine.state_hash(), "step {step}");
             check(&own.conn).unwrap();

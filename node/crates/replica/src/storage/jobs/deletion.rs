@@ -12,6 +12,7 @@ use std::sync::Arc;
 use raftdeck_jobs::{Ending, FinishedJobs, Job, JobId, JobState, Withdrawn};
 use raftdeck_shared::cluster::JobSettings;
 use raftdeck_state_machine::{Feature, LogFormat};
+use raftdeck_types::LogTime;
 use tokio_rusqlite::{
     params,
     rusqlite::{self, Connection},
@@ -101,7 +102,7 @@ pub(crate) fn make_tables(tx: &Transaction<'_>) -> rusqlite::Result<()> {
 
 /// The row of `finish_order` for a job that has finished.
 pub(crate) fn order_row(job: &Job, digest: u64) -> Option<[i64; 4]> {
-    Some([job.end.finish_seq?, job.id.0, job.end.finished_at_ms?, digest].map(u64::cast_signed))
+    Some([job.end.finish_seq?, job.id.0, job.end.finished_at_ms?.0, digest].map(u64::cast_signed))
 }
 
 /// Deletes jobs that are no longer finished, or were deleted by id.
@@ -132,7 +133,7 @@ pub(crate) fn delete_unread(tx: &Transaction<'_>, jobs: &[JobId]) -> rusqlite::R
 pub(crate) fn begin_purge(tx: &Transaction<'_>, which: &FinishedJobs, format: LogFormat) -> rusqlite::Result<()> {
     let queue = which.queue.as_deref();
     let state = which.state.map(JobState::number);
-    tx.execute("insert into purges values (null, ?, ?, ?, 0)", params![queue, state, which.before_ms.cast_signed()])?;
+    tx.execute("insert into purges values (null, ?, ?, ?, 0)", params![queue, state, which.before_ms.0.cast_signed()])?;
     if !format.has(Feature::FailedRetention) {
         return Ok(());
     }
@@ -159,7 +160,7 @@ pub(crate) fn purges(conn: &Connection) -> rusqlite::Result<Vec<FinishedJobs>> {
         Ok(FinishedJobs {
             queue: row.get::<_, Option<String>>(0)?.map(Into::into),
             state: row.get::<_, Option<u8>>(1)?.and_then(JobState::from_number),
-            before_ms: row.get::<_, i64>(2)?.cast_unsigned(),
+            before_ms: LogTime(row.get::<_, i64>(2)?.cast_unsigned()),
             through_seq: end_of_purge(conn, row.get(3)?)?.map_or(u64::MAX, i64::cast_unsigned),
         })
     })?;
@@ -208,7 +209,7 @@ fn continue_expiries(tx: &Transaction<'_>, budget: Budget) -> rusqlite::Result<b
             after_seq: *after_seq,
             matches: &|job| expiry.queues.contains(job.queue, job.ending),
             through_seq: expiry.through_seq.cast_signed(),
-            before_ms: expiry.before_ms.cast_signed(),
+            before_ms: expiry.before_ms.0.cast_signed(),
         };
         let mut own_budget = budget;
         let is_swept = sweep.run(tx, &mut own_budget)?;
@@ -216,8 +217,8 @@ fn continue_expiries(tx: &Transaction<'_>, budget: Budget) -> rusqlite::Result<b
         has_advanced |= *after_seq != sweep.after_seq;
         *after_seq = sweep.after_seq;
         // Forget a cutoff time that has done its work. If log time steps back, it would cover new jobs.
-        if is_swept && expiry.before_ms > 0 {
-            expiry.before_ms = 0;
+        if is_swept && expiry.before_ms > LogTime::ZERO {
+            expiry.before_ms = LogTime::ZERO;
             has_advanced = true;
         }
     }

@@ -4,6 +4,7 @@ use std::ops::ControlFlow;
 
 use raftdeck_jobs::{Expiry, Meta, Queues, RetentionSample, Stride, TRIM_MAX, Trim};
 use raftdeck_shared::cluster::JobSettings;
+use raftdeck_types::LogTime;
 use tokio_rusqlite::rusqlite::{self, Connection};
 
 use super::{
@@ -60,7 +61,7 @@ impl<'a> Search<'a> {
         &self,
         queues: &Queues,
         jobs_max: usize,
-        mut visit: impl FnMut(u64, u64) -> ControlFlow<()>,
+        mut visit: impl FnMut(u64, LogTime) -> ControlFlow<()>,
     ) -> rusqlite::Result<Passed> {
         let mut select = self.conn.prepare_cached(&format!(
             "select seq, at_ms, queue, {} from finish_order cross join finished on finished.id = finish_order.job
@@ -74,7 +75,7 @@ impl<'a> Search<'a> {
         {
             let seq = row.get::<_, i64>(0)?.cast_unsigned();
             if queues.contains(row.get_ref(2)?.as_str().unwrap_or_default(), failed::ending(row, 3)) {
-                let finished_ms = self.times.corrected_ms(seq, row.get::<_, i64>(1)?.cast_unsigned());
+                let finished_ms = self.times.corrected_ms(seq, LogTime(row.get::<_, i64>(1)?.cast_unsigned()));
                 if visit(seq, finished_ms).is_break() {
                     break;
                 }
@@ -104,15 +105,15 @@ pub(crate) fn find(
         Some(bytes_max) => finished_bytes::expired(conn, keep, &search.logged, bytes_max, jobs_max)?,
         None => Expired::default(),
     };
-    let doubtful_step_ms = search.times.doubtful_step_ms(meta.now_ms);
+    let doubtful_step_ms = search.times.doubtful_step_ms(meta.now);
     // For each rule, scan from the oldest job for as long as the rule has too many jobs, or the job is too old.
     for rule in search.rules.iter().filter(|rule| rule.jobs > 0) {
         let mut found = 0;
         let mut next_ms = None;
         let passed = search.scan(&rule.queues, jobs_max, |_, finished_ms| {
-            let kept_until_ms = finished_ms.saturating_add(rule.age_ms);
-            if found >= rule.surplus && (meta.now_ms <= kept_until_ms || doubtful_step_ms.is_some()) {
-                next_ms = Some(kept_until_ms.max(doubtful_step_ms.unwrap_or(0)));
+            let kept_until_ms = finished_ms + rule.age_ms;
+            if found >= rule.surplus && (meta.now <= kept_until_ms || doubtful_step_ms.is_some()) {
+                next_ms = Some(kept_until_ms.max(doubtful_step_ms.unwrap_or(LogTime::ZERO)));
                 return ControlFlow::Break(());
             }
             found += 1;
@@ -123,7 +124,7 @@ pub(crate) fn find(
             expired.expiries.push(Expiry {
                 queues: rule.queues.clone(),
                 through_seq: passed.through_seq,
-                before_ms: 0,
+                before_ms: LogTime::ZERO,
             });
         }
     }

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use raftdeck_jobs::{Expiry, JobRecords, Queues};
 use raftdeck_state_machine::{Feature, decode_record, encode_record};
+use raftdeck_types::LogTime;
 use tokio_rusqlite::{
     params,
     rusqlite::{self, Row},
@@ -24,7 +25,7 @@ pub struct Expired {
     /// queues with their own retention.
     pub early_seqs: BTreeSet<u64>,
     /// The log time at which the next job reaches its maximum age.
-    pub next_ms: Option<u64>,
+    pub next_ms: Option<LogTime>,
 }
 
 /// A row of the table: which jobs have expired, and how far their deletion has got.

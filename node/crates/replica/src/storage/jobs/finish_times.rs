@@ -10,6 +10,7 @@
 
 use raftdeck_jobs::{JobRecords, Meta};
 use raftdeck_state_machine::Feature;
+use raftdeck_types::{LogTime, Millis};
 use serde::{Deserialize, Serialize};
 use tokio_rusqlite::rusqlite::{self, Row};
 
@@ -19,11 +20,11 @@ use crate::storage::{
 };
 
 /// Smaller steps are ignored until they add up to this.
-const STEP_MS_MIN: u64 = 10_000;
+const STEP_MS_MIN: Millis = Millis(10_000);
 
 /// For this long after a forward step, no job is deleted for its age. The clocks may yet be corrected, and unlike a job
 /// that runs early, a deletion gains nothing from haste.
-const DOUBT_MS: u64 = 60_000;
+const DOUBT_MS: Millis = Millis(60_000);
 
 /// Beyond this number, we merge the oldest steps. The jobs between them then stay longer.
 const STEPS_MAX: usize = 256;
@@ -59,10 +60,10 @@ impl FinishTimes {
 
     /// Returns the finish time of the job at position `seq`, such that the current log time minus it is the job's age.
     /// `at_ms` is the log time at which the job finished.
-    pub(crate) fn corrected_ms(&self, seq: u64, at_ms: u64) -> u64 {
+    pub(crate) fn corrected_ms(&self, seq: u64, at_ms: LogTime) -> LogTime {
         let Some(current) = self.0.last() else { return at_ms };
         let (earlier, later) = self.0.split_at(self.0.partition_point(|step| step.after_seq < seq));
-        let mut finished_ms = at_ms.cast_signed();
+        let mut finished_ms = at_ms.0.cast_signed();
         if let Some(step) = earlier.last() {
             let steady_ms = if seq <= step.through_seq { step.steady_ms } else { finished_ms - step.offset_ms };
             finished_ms = steady_ms + current.offset_ms.min(step.peak_ms);
@@ -71,25 +72,25 @@ impl FinishTimes {
         if let Some(next) = later.first() {
             finished_ms = finished_ms.min(next.steady_ms + current.offset_ms);
         }
-        finished_ms.max(0).cast_unsigned()
+        LogTime(finished_ms.max(0).cast_unsigned())
     }
 
     /// Returns the log time of the last step, if it went forwards so recently that it may still be taken back.
-    pub(crate) fn doubtful_step_ms(&self, now_ms: u64) -> Option<u64> {
+    pub(crate) fn doubtful_step_ms(&self, now: LogTime) -> Option<LogTime> {
         let [.., before, last] = self.0[..] else { return None };
-        let step_ms = (last.steady_ms + last.offset_ms).cast_unsigned();
-        (last.offset_ms > before.offset_ms && now_ms < step_ms + DOUBT_MS).then_some(step_ms)
+        let step_ms = LogTime((last.steady_ms + last.offset_ms).cast_unsigned());
+        (last.offset_ms > before.offset_ms && now < step_ms + DOUBT_MS).then_some(step_ms)
     }
 
     fn has_stepped(&self, offset_ms: i64) -> bool {
-        self.0.last().is_none_or(|last| last.offset_ms.abs_diff(offset_ms) >= STEP_MS_MIN)
+        self.0.last().is_none_or(|last| last.offset_ms.abs_diff(offset_ms) >= STEP_MS_MIN.0)
     }
 
     /// Adds a write with the jobs after `after_seq`, up to `through_seq`.
     fn add(&mut self, after_seq: u64, through_seq: u64, steady_ms: i64, offset_ms: i64) {
         let peak_ms = match self.0[..] {
             // Log time has returned to where it was before the last step, so we forget how high that step went.
-            [.., before, _] if before.offset_ms.abs_diff(offset_ms) < 2 * STEP_MS_MIN => before.peak_ms,
+            [.., before, _] if before.offset_ms.abs_diff(offset_ms) < 2 * STEP_MS_MIN.0 => before.peak_ms,
             [.., last] => last.peak_ms,
             [] => offset_ms,
         };
@@ -112,11 +113,11 @@ pub(crate) fn write(
     if !records.format.has(Feature::LoggedRetention) {
         return Ok(());
     }
-    let steady_ms = records.skipped.to_steady(meta.now_ms).cast_signed();
-    let offset_ms = meta.now_ms.cast_signed() - steady_ms;
+    let steady_ms = records.skipped.to_steady(meta.now).0.cast_signed();
+    let offset_ms = meta.now.0.cast_signed() - steady_ms;
     // Log time may also have stepped and returned between the two writes. Only the finish times show that.
-    let before_ms = before.map_or(0, |before| before.now_ms);
-    let plausible_ms = before_ms.saturating_sub(STEP_MS_MIN)..=meta.now_ms + STEP_MS_MIN;
+    let before_ms = before.map_or(LogTime::ZERO, |before| before.now);
+    let plausible_ms = (before_ms - STEP_MS_MIN)..=meta.now + STEP_MS_MIN;
     let finish_times = || records.jobs.iter().filter_map(|job| job.end.finished_at_ms);
     let has_returned = finish_times().any(|at_ms| !plausible_ms.contains(&at_ms));
     let mut steps = FinishTimes::read(tx)?;
@@ -125,7 +126,7 @@ pub(crate) fn write(
     }
     let after_seq = before.map_or(0, |before| before.finish_seq);
     // The first record only notes where log time stands. Jobs that have just finished keep their own times.
-    let is_recent = |at_ms: u64| at_ms.abs_diff(meta.now_ms) < STEP_MS_MIN;
+    let is_recent = |at_ms: LogTime| at_ms.abs_diff(meta.now) < STEP_MS_MIN;
     let is_start = steps.0.is_empty() && finish_times().all(is_recent);
     steps.add(after_seq, if is_start { after_seq } else { meta.finish_seq }, steady_ms, offset_ms);
     tx.execute_batch("create table if not exists time_steps (record blob not null) strict; delete from time_steps")?;
@@ -172,7 +173,8 @@ mod tests {
         }
 
         fn ages(&self) -> Vec<i64> {
-            let finished_ms = |seq, at: i64| self.steps.corrected_ms(seq, (at * DAY_MS).cast_unsigned()).cast_signed();
+            let finished_ms =
+                |seq, at: i64| self.steps.corrected_ms(seq, LogTime((at * DAY_MS).cast_unsigned())).0.cast_signed();
             (1..).zip(&self.jobs).map(|(seq, at)| self.steady + self.offset - finished_ms(seq, *at) / DAY_MS).collect()
         }
     }

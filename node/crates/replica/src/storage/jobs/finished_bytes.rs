@@ -12,6 +12,7 @@ use std::{collections::BTreeSet, ops::ControlFlow};
 use raftdeck_jobs::{Ending, Expiry, Queues};
 use raftdeck_shared::cluster::JobSettings;
 use raftdeck_state_machine::{decode_record, encode_record};
+use raftdeck_types::LogTime;
 use tokio_rusqlite::{
     params,
     rusqlite::{self, Connection, Row},
@@ -269,7 +270,7 @@ pub(crate) fn expired(
         })?;
         // Even an entry that deletes nothing is useful: the next search can skip the jobs of other kinds.
         if searched > 0 {
-            expired.expiries.push(Expiry { queues: queues.clone(), through_seq, before_ms: 0 });
+            expired.expiries.push(Expiry { queues: queues.clone(), through_seq, before_ms: LogTime::ZERO });
         }
         if found_bytes >= surplus_bytes || searched == jobs_max {
             break;

@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 
 use raftdeck_jobs::Queues;
 use raftdeck_shared::cluster::{JobSettings, QueueSettings};
+use raftdeck_types::Millis;
 use tokio_rusqlite::rusqlite;
 
 use super::failed;
@@ -19,8 +20,6 @@ use crate::storage::transaction::{Database, Transaction};
 /// The name of the general rule. No queue has an empty name.
 const GENERAL: &str = "";
 
-const DAY_MS: u64 = 24 * 60 * 60 * 1000;
-
 /// A retention rule, with the number of jobs that it covers.
 pub(crate) struct Rule {
     pub(crate) queues: Queues,
@@ -28,7 +27,7 @@ pub(crate) struct Rule {
     /// How many of the jobs exceed the limit.
     pub(crate) surplus: u64,
     /// How long a job is kept.
-    pub(crate) age_ms: u64,
+    pub(crate) age_ms: Millis,
 }
 
 /// The finished jobs of the queues that share their settings.
@@ -42,13 +41,13 @@ struct Counted {
 /// What the settings keep of the queues that share them.
 pub(crate) struct Limits {
     pub(crate) jobs: u64,
-    pub(crate) age_ms: u64,
-    pub(crate) failed_age_ms: Option<u64>,
+    pub(crate) age_ms: Millis,
+    pub(crate) failed_age_ms: Option<Millis>,
 }
 
 impl Limits {
     pub(crate) fn of(settings: &JobSettings, own: QueueSettings) -> Limits {
-        let in_ms = |days: u32| u64::from(days) * DAY_MS;
+        let in_ms = |days: u32| u64::from(days) * Millis::DAY;
         Limits {
             jobs: own.keep_finished.unwrap_or(settings.keep_finished),
             age_ms: in_ms(own.keep_finished_days.unwrap_or(settings.keep_finished_days)),

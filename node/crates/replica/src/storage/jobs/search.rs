@@ -11,6 +11,7 @@ use std::{
 
 use raftdeck_jobs::{Block, Excerpt, FinishedJobs, Job, JobId, JobState};
 use raftdeck_shared::query::Query;
+use raftdeck_types::LogTime;
 use tokio_rusqlite::rusqlite::{Connection, Row, types::Value};
 
 use super::{
@@ -38,7 +39,7 @@ pub struct Searched {
 }
 
 /// Calls `found` with each matching job, possibly without its payload, until it breaks or the step ends. Ages are
-/// relative to `now_ms`.
+/// relative to `now`.
 ///
 /// # Errors
 /// The disk failed, or a record is corrupt.
@@ -46,14 +47,13 @@ pub fn step(
     conn: &Connection,
     excerpt: &Excerpt,
     query: &Query,
-    now_ms: u64,
+    now: LogTime,
     found: &mut dyn FnMut(&Job) -> ControlFlow<()>,
 ) -> Result<Searched, StorageError> {
     let error = StorageError::sqlite(STATE);
     let mut deleted = deletion::purges(conn).map_err(&error)?;
     deleted.extend(excerpt.deleted.iter().cloned());
-    let mut step =
-        Step { conn, excerpt, query, now_ms, deleted, bytes: 0, screened: 0..0, without_text: BTreeSet::new() };
+    let mut step = Step { conn, excerpt, query, now, deleted, bytes: 0, screened: 0..0, without_text: BTreeSet::new() };
     let mut select = conn.prepare_cached(&select_finished(&query.states())).map_err(&error)?;
     let mut rows = select.query([excerpt.ids.start, excerpt.ids.end].map(row_id)).map_err(&error)?;
     let mut row = rows.next().map_err(&error)?;
@@ -135,7 +135,7 @@ struct Step<'a> {
     conn: &'a Connection,
     excerpt: &'a Excerpt,
     query: &'a Query,
-    now_ms: u64,
+    now: LogTime,
     deleted: Vec<FinishedJobs>,
     /// The size of the records and payloads that were read.
     bytes: usize,
@@ -190,8 +190,7 @@ impl Step<'_> {
     fn matches(&mut self, job: &Job, lacks_text: bool) -> Result<bool, StorageError> {
         let fields = job.fields();
         self.bytes += fields.error.len();
-        if !self.query.matches_fields(&fields, self.now_ms) || self.deleted.iter().any(|deleted| deleted.contains(job))
-        {
+        if !self.query.matches_fields(&fields, self.now.0) || self.deleted.iter().any(|deleted| deleted.contains(job)) {
             return Ok(false);
         }
         if lacks_text || !self.query.reads_payload() {

@@ -246,6 +246,7 @@ mod tests {
     use std::sync::Arc;
 
     use raftdeck_jobs::{Cancel, Command, Machine, NewJob, Op, Submit};
+    use raftdeck_types::{Millis, Stamp};
 
     use super::*;
 
@@ -260,11 +261,11 @@ mod tests {
         let (mut machine, conn) = (Machine::new(), Connection::open_in_memory().unwrap());
         let number = |sql: &str| conn.query_row(sql, [], |row| row.get::<_, i64>(0)).unwrap();
         let payload = raftdeck_jobs::Payload::from(b"0123456789".repeat(1000)).compressed();
-        let jobs = vec![NewJob { payload: payload.clone(), delay_ms: 5, ..NewJob::default() }; 100];
+        let jobs = vec![NewJob { payload: payload.clone(), delay_ms: Millis(5), ..NewJob::default() }; 100];
         Transaction::run(&conn, make_tables).unwrap();
         let mut step = |op, elapsed_ms| {
             let index = machine.applied() + 1;
-            machine.apply(index, &Command { elapsed_ms, ..Command::of(10 * index, op, None) });
+            machine.apply(index, &Command { elapsed_ms, ..Command::of(Stamp(10 * index), op, None) });
             let changes = machine.take_changes();
             commit(&conn, &changes.records);
             machine.persisted(&changes);
@@ -272,12 +273,12 @@ mod tests {
         };
         step(Op::Submit(Submit::of(jobs)), None);
         assert_eq!(number("select count(*) from payloads"), 0, "a member of an earlier release may need this database");
-        step(Op::Tick, Some(10));
+        step(Op::Tick, Some(Millis(10)));
         let heads = read_live(&conn, |jobs| Vec::from_iter(jobs.map(|job| (job.state, job.absent_bytes)))).unwrap();
         assert_eq!(heads, [(JobState::Available, 10_000); 100]);
         assert_eq!(find(&conn, JobId(100)).unwrap().unwrap().payload, payload);
 
-        step(Op::Cancel(Cancel { job: JobId(1) }), Some(10));
+        step(Op::Cancel(Cancel { job: JobId(1) }), Some(Millis(10)));
         assert_eq!(find(&conn, JobId(1)).unwrap().unwrap().payload, payload);
         assert_eq!((number("select count(*) from payloads"), check(&conn).unwrap().1), (99, 1));
         conn.execute_batch("update payloads set bytes = x'00ff' where id = 2").unwrap();
@@ -294,7 +295,7 @@ mod tests {
         let upgrade = crate::group::GroupOp::Upgrade(Feature::PayloadStoredOnce.since());
         let submit = Op::Submit(Submit::of(vec![NewJob { payload: payload.clone().into(), ..NewJob::default() }]));
         for (index, op) in (1..).zip([upgrade, submit.into(), Op::Cancel(Cancel { job: JobId(1) }).into()]) {
-            machine.apply(index, &crate::group::Command::of(index, op, None));
+            machine.apply(index, &crate::group::Command::of(Stamp(index), op, None));
             commit(&conn, &machine.take_changes().records);
         }
         assert!(number("select length(record) from finished") < 200);
@@ -310,7 +311,7 @@ mod tests {
         let jobs =
             [b"0123456789".repeat(1000), noise].map(|payload| NewJob { payload: payload.into(), ..NewJob::default() });
         let (mut machine, conn) = (Machine::new(), Connection::open_in_memory().unwrap());
-        machine.apply(1, &Command::of(1, Op::Submit(Submit::of(jobs.into())), None));
+        machine.apply(1, &Command::of(Stamp(1), Op::Submit(Submit::of(jobs.into())), None));
         let records = machine.take_changes().records;
         Transaction::run(&conn, make_tables).unwrap();
         commit(&conn, &records);

@@ -23,12 +23,13 @@ use std::{
 
 use raftdeck_raft::{Damage, HardState, Index, NodeId, Term};
 use raftdeck_shared::system::flush;
+use raftdeck_types::Millis;
 
 use crate::storage::{checksum::Chain, error::StorageError};
 
 /// The delay between a log write and the sync of the mark. All writes in between share that sync. With a much shorter
 /// delay, each entry would cost a second flush under light load.
-pub const MARK_SYNCED_AFTER_MS: u64 = 100;
+pub const MARK_SYNCED_AFTER_MS: Millis = Millis(100);
 
 const MAGIC: [u8; 8] = *b"RDMARK\0\x02";
 const PAGE_BYTES: usize = 4096;

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use raftdeck_jobs::{Ending, JobState};
 use raftdeck_shared::cluster::JobSettings;
 use raftdeck_state_machine::Feature;
+use raftdeck_types::LogTime;
 use tokio_rusqlite::rusqlite::{self, Connection};
 
 use crate::{
@@ -36,7 +37,7 @@ impl RestoreForecast {
         machine: &Machine,
         keep: &JobSettings,
         finished_bytes_max: Option<u64>,
-        now_ms: u64,
+        now: LogTime,
     ) -> Result<RestoreForecast, StorageError> {
         let jobs = &machine.service().jobs;
         let error = StorageError::sqlite(STATE);
@@ -49,15 +50,15 @@ impl RestoreForecast {
         };
         let mut forecast = RestoreForecast {
             schedules: jobs.schedules_after("").filter(|(_, _, state)| state.next_ms.is_some()).count() as u64,
-            deleted_jobs: count_over_retention(conn, keep, now_ms).map_err(&error)?.max(over_size_limit),
+            deleted_jobs: count_over_retention(conn, keep, now).map_err(&error)?.max(over_size_limit),
             ..RestoreForecast::default()
         };
         jobs::store::read_live(conn, |live| {
             for job in live {
                 let waits = matches!(job.state, JobState::Blocked | JobState::Suspended) || jobs.is_paused(&job.queue);
-                if job.expires_at_ms().is_some_and(|at_ms| at_ms <= now_ms) {
+                if job.expires_at_ms().is_some_and(|at_ms| at_ms <= now) {
                     forecast.expired_jobs += 1;
-                } else if !waits && job.run_at_ms <= now_ms {
+                } else if !waits && job.run_at_ms <= now {
                     forecast.due_jobs += 1;
                 }
             }
@@ -78,7 +79,7 @@ impl RestoreForecast {
 }
 
 /// Counts the finished jobs that exceed their retention rule's limit on number or age.
-fn count_over_retention(conn: &Connection, keep: &JobSettings, now_ms: u64) -> rusqlite::Result<u64> {
+fn count_over_retention(conn: &Connection, keep: &JobSettings, now: LogTime) -> rusqlite::Result<u64> {
     let times = FinishTimes::read(conn)?;
     let newest_first = format!(
         "select queue, seq, at_ms, {} from finish_order cross join finished on finished.id = job order by seq desc",
@@ -92,7 +93,7 @@ fn count_over_retention(conn: &Connection, keep: &JobSettings, now_ms: u64) -> r
             let (rule, own) = keep.queues.get_key_value(row.get_ref(0)?.as_str().unwrap_or_default()).unzip();
             let limits = Limits::of(keep, own.copied().unwrap_or_default());
             let seq = row.get::<_, i64>(1)?.cast_unsigned();
-            let age_ms = now_ms.saturating_sub(times.corrected_ms(seq, row.get::<_, i64>(2)?.cast_unsigned()));
+            let age_ms = now - times.corrected_ms(seq, LogTime(row.get::<_, i64>(2)?.cast_unsigned()));
             let is_deleted = if failed::ending(row, 3) == Ending::Failed {
                 limits.failed_age_ms.is_some_and(|age_max_ms| age_ms > age_max_ms)
             } else {

@@ -19,6 +19,7 @@ use raftdeck_shared::{
     cluster::{ClusterFile, ClusterSettings, JobSettings, RetentionScope},
     wire::{BackupHeader, BackupSource},
 };
+use raftdeck_types::LogTime;
 
 use super::{
     salvage::{Goal, Losses, Salvage, Salvaged, Scope},
@@ -62,7 +63,7 @@ pub struct Start {
     pub is_held: bool,
     /// The retention settings and the time for the [`RestoreForecast`].
     pub keep: JobSettings,
-    pub now_ms: u64,
+    pub now: LogTime,
     /// The size limit for one group's finished jobs, from `keep_finished_mb` or else from the disk size.
     pub finished_bytes_max: Option<u64>,
 }
@@ -157,7 +158,7 @@ fn restore_groups(
         let own = &opened.groups[group.position()];
         forecasts.insert(
             group,
-            RestoreForecast::of(&own.state, &own.machine, &start.keep, start.finished_bytes_max, start.now_ms)?,
+            RestoreForecast::of(&own.state, &own.machine, &start.keep, start.finished_bytes_max, start.now)?,
         );
     }
     Ok(Restored { is_held, forecasts })

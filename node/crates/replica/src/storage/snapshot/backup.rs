@@ -23,6 +23,7 @@ use raftdeck_keys::Keys;
 use raftdeck_raft::{GroupId, Index, LogStart, Membership, Term};
 use raftdeck_shared::wire::BackupHeader;
 use raftdeck_state_machine::{LogFormat, SessionLimits};
+use raftdeck_types::WallTime;
 use thiserror::Error;
 use tokio_rusqlite::rusqlite::Connection;
 
@@ -169,9 +170,14 @@ pub fn with_losses(header: BackupHeader, losses: &Losses) -> BackupHeader {
 ///
 /// # Errors
 /// The copy cannot be written.
-pub fn make_empty(files: &dyn Files, group: GroupId, at_ms: u64, other_group_index: u64) -> Result<(), StorageError> {
+pub fn make_empty(
+    files: &dyn Files,
+    group: GroupId,
+    at_ms: WallTime,
+    other_group_index: u64,
+) -> Result<(), StorageError> {
     let mut machine = new_machine(group);
-    recovery::begin_empty(&mut machine, at_ms * LOST_IDS_PER_MS + other_group_index % RESTORED_IDS_MAX);
+    recovery::begin_empty(&mut machine, at_ms.0 * LOST_IDS_PER_MS + other_group_index % RESTORED_IDS_MAX);
     write_copy(files, machine)
 }
 

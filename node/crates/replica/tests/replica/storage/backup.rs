@@ -9,6 +9,7 @@ use raftdeck_replica::storage::{
     snapshot::backup::{self, BackupError},
 };
 use raftdeck_shared::wire::BackupHeader;
+use raftdeck_types::LogTime;
 
 use crate::home::{Home, append, damage, entries, finish_jobs, persist, with_entries, write};
 
@@ -212,7 +213,7 @@ fn a_restore_tells_what_will_run_and_expire_and_is_held_for_that() {
         [(6, None, 0, false), (6, Some(1), 3, false), (8, None, 3, true)]
     {
         let new = Home::new();
-        let mut start = Start { is_held, now_ms: days * 86_400_000, finished_bytes_max, ..Start::default() };
+        let mut start = Start { is_held, now: LogTime(days * 86_400_000), finished_bytes_max, ..Start::default() };
         start.keep.keep_finished_mb = Some(1);
         let directory = Directory::open(&new.data()).unwrap();
         let forecasts = restore::restore(

@@ -8,6 +8,7 @@ use raftdeck_replica::{
     storage::{Opened, StateStore, jobs::search},
 };
 use raftdeck_state_machine::Call;
+use raftdeck_types::{LogTime, Stamp};
 
 use crate::home::{Home, append, entries, finish, finish_jobs, start, write};
 
@@ -23,9 +24,14 @@ fn a_missing_job_that_was_not_deleted_is_reported_as_corruption() {
         state: Some(state),
         ..FinishedJobs::before(before_ms)
     };
-    assert!(listed_without(&node, vec![jobs_in(JobState::Cancelled, 2)]).is_empty(), "deleted jobs are not listed");
-    let no_match = [jobs_in(JobState::Completed, 9), jobs_in(JobState::Cancelled, 1)];
-    for (index, deleted, expected) in [(2, no_match.to_vec(), 5), (3, vec![jobs_in(JobState::Cancelled, 2)], 0)] {
+    assert!(
+        listed_without(&node, vec![jobs_in(JobState::Cancelled, LogTime(2))]).is_empty(),
+        "deleted jobs are not listed"
+    );
+    let no_match = [jobs_in(JobState::Completed, LogTime(9)), jobs_in(JobState::Cancelled, LogTime(1))];
+    for (index, deleted, expected) in
+        [(2, no_match.to_vec(), 5), (3, vec![jobs_in(JobState::Cancelled, LogTime(2))], 0)]
+    {
         node.machine.apply_nothing(index);
         let mut changes = node.machine.take_changes();
         changes.records.deleted = deleted;
@@ -54,7 +60,7 @@ fn a_job_that_finished_and_was_deleted_between_two_writes_is_gone() {
     ];
     for (index, ops) in (1..).zip(ops) {
         let calls = ops.into_iter().map(Call::of).collect();
-        let _ = node.machine.apply(index, &Command { stamp_ms: 1, elapsed_ms: None, calls });
+        let _ = node.machine.apply(index, &Command { stamp_ms: Stamp(1), elapsed_ms: None, calls });
         let changes = node.machine.take_changes();
         node.state_store.write(&mut node.state, &changes, &start(index, 3)).unwrap();
     }
@@ -77,7 +83,7 @@ fn listed_without(node: &Opened, deleted: Vec<FinishedJobs>) -> Vec<u64> {
         ids.push(job.id.0);
         std::ops::ControlFlow::Continue(())
     };
-    search::step(&node.state, &nothing_in_memory, &Default::default(), 0, &mut found).unwrap();
+    search::step(&node.state, &nothing_in_memory, &Default::default(), LogTime::ZERO, &mut found).unwrap();
     ids
 }
 
@@ -94,7 +100,7 @@ fn many_jobs_are_deleted_in_steps_and_hidden_at_once() {
     finish_jobs(&mut node, 5_000);
     node.machine.apply_nothing(2);
     let mut changes = node.machine.take_changes();
-    changes.records.deleted = vec![FinishedJobs::before(2)];
+    changes.records.deleted = vec![FinishedJobs::before(LogTime(2))];
     node.state_store.write(&mut node.state, &changes, &start(2, 3)).unwrap();
     assert!(stored(&node) > 0, "one transaction must not delete all jobs");
     assert!(listed(&node).is_empty());
@@ -123,7 +129,7 @@ fn the_file_shrinks_when_many_jobs_were_deleted() {
     assert!(size(&node) >= 40);
     node.machine.apply_nothing(2);
     let mut changes = node.machine.take_changes();
-    changes.records.deleted = vec![FinishedJobs::before(2)];
+    changes.records.deleted = vec![FinishedJobs::before(LogTime(2))];
     node.state_store.write(&mut node.state, &changes, &start(2, 3)).unwrap();
     for _ in 0..20 {
         node.state_store.delete_finished(&mut node.state).unwrap();

@@ -24,6 +24,7 @@ use raftdeck_replica::{
     group::{self, Command},
     storage::{Directory, StorageError},
 };
+use raftdeck_types::Stamp;
 use tokio_rusqlite::rusqlite::{Connection, params};
 
 use crate::home::{Home, append, damage, entries, entry, hard, persist, start, with_entries, write};
@@ -357,7 +358,7 @@ fn a_state_database_found_corrupt_while_the_node_runs_is_rebuilt_at_the_next_sta
     let mut opened = home.open();
     assert_eq!(opened.machine.applied(), 6, "the corruption is not found yet");
     let files = Directory::open(&home.data()).unwrap();
-    let cancel = Command::of(2, Op::Cancel(Cancel { job: JobId(2) }), None);
+    let cancel = Command::of(Stamp(2), Op::Cancel(Cancel { job: JobId(2) }), None);
     let cancelled = opened.machine.apply(7, &cancel).answers.remove(0).reply;
     assert_eq!(cancelled, group::Reply::Jobs(Reply::Cancelled(Ok(CancelOutcome::Cancelled))));
     let (changes, upto) = (opened.machine.take_changes(), start(opened.machine.applied(), 3));

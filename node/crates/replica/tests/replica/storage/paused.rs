@@ -2,11 +2,12 @@
 
 use raftdeck_jobs::{Op, PauseQueue};
 use raftdeck_replica::group::Command;
+use raftdeck_types::Stamp;
 
 use crate::home::{Home, append, entries, start, write};
 
 fn pause(queue: &str, paused: bool) -> Command {
-    Command::of(1000, Op::PauseQueue(PauseQueue { queue: queue.into(), paused }), None)
+    Command::of(Stamp(1000), Op::PauseQueue(PauseQueue { queue: queue.into(), paused }), None)
 }
 
 #[test]
@@ -36,7 +37,7 @@ fn a_state_database_without_paused_queues_is_read() {
     let home = Home::new();
     let mut node = home.open();
     append(&mut node, &[write(3, entries(1..=2, 3), 1)]);
-    node.machine.apply(1, &Command::of(1000, Op::Tick, None));
+    node.machine.apply(1, &Command::of(Stamp(1000), Op::Tick, None));
     let changes = node.machine.take_changes();
     node.state_store.write(&mut node.state, &changes, &start(1, 3)).unwrap();
     node.state.execute("drop table paused", []).unwrap();

@@ -6,6 +6,7 @@ use std::{fs, path::Path};
 use raftdeck_jobs::{JobId, JobState, Op, PauseQueue};
 use raftdeck_raft::EntryKind;
 use raftdeck_replica::group::Command;
+use raftdeck_types::Stamp;
 
 use crate::home::{Home, start};
 
@@ -52,7 +53,7 @@ fn a_directory_of_release_0_1_can_be_opened_and_written() {
     assert_eq!((finished.state, &finished.end.result[..]), (JobState::Completed, &b"hello"[..]));
 
     let resume = Op::PauseQueue(PauseQueue { queue: "mail".into(), paused: false });
-    node.machine.apply(40, &Command::of(0, resume, None));
+    node.machine.apply(40, &Command::of(Stamp::ZERO, resume, None));
     let changes = node.machine.take_changes();
     node.state_store.write(&mut node.state, &changes, &start(40, 2)).unwrap();
     let hash = node.machine.state_hash();

@@ -16,12 +16,13 @@ use raftdeck_replica::{
 };
 use raftdeck_state_machine::LogFormat;
 use raftdeck_test_support::noise;
+use raftdeck_types::{Millis, Stamp};
 
 use crate::home::{Home, start, with_entries};
 
 fn apply(node: &mut Opened, op: impl Into<group::GroupOp>) {
     let index = node.machine.applied() + 1;
-    node.machine.apply(index, &Command::of(index, op, None));
+    node.machine.apply(index, &Command::of(Stamp(index), op, None));
     let changes = node.machine.take_changes();
     node.state_store.write(&mut node.state, &changes, &start(index, 3)).unwrap();
     node.machine.persisted(&changes);
@@ -109,7 +110,7 @@ fn a_corrupt_job_that_a_purge_has_missed_is_deleted_once_a_peer_proves_that_it_i
     node.state.execute("update finished set queue = '', record = x'' where id = 3", []).unwrap();
     flip(&node, ("live", "record", 1), 50);
     for replica in [&mut node, &mut peer] {
-        apply(replica, Op::Purge(Purge { queue: Some("default".into()), state: None, older_than_ms: 0 }));
+        apply(replica, Op::Purge(Purge { queue: Some("default".into()), state: None, older_than_ms: Millis::ZERO }));
     }
     let verdict = |job, from: &Opened, absent| {
         let reply = reply_to_peer(&from.state, &Record::Job(JobId(absent))).unwrap();
@@ -160,7 +161,7 @@ fn a_job_whose_evicted_error_is_corrupt_gets_it_back_from_a_peer() {
                 queues: Vec::new(),
                 handlers,
                 max_jobs: 1,
-                lease_ms: 1000,
+                lease_ms: Millis(1000),
                 round_robin: false,
             }),
         );

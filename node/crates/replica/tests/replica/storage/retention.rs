@@ -11,6 +11,7 @@ use raftdeck_replica::{
 };
 use raftdeck_shared::cluster::{JobSettings, QueueSettings};
 use raftdeck_state_machine::{Call, Feature, LogFormat, Skipped};
+use raftdeck_types::{LogTime, Millis, Stamp};
 
 use super::deleted::{listed, stored};
 use crate::home::{Home, append, entries, start, write};
@@ -51,7 +52,7 @@ impl Leader {
     fn apply(&mut self, ops: impl IntoIterator<Item = impl Into<GroupOp>>) -> group::Reply {
         let calls = ops.into_iter().map(|op| Call::of(op.into())).collect();
         let machine = &mut self.node.machine;
-        let command = Command { stamp_ms: self.now_ms, elapsed_ms: None, calls };
+        let command = Command { stamp_ms: Stamp(self.now_ms), elapsed_ms: None, calls };
         machine.apply(machine.applied() + 1, &command).answers.remove(0).reply
     }
 
@@ -80,7 +81,7 @@ impl Leader {
             queues: vec![queue.into()],
             handlers: vec!["echo".into()],
             max_jobs: 1,
-            lease_ms: 60_000,
+            lease_ms: Millis(60_000),
             round_robin: false,
         })]);
         let token = self.node.machine.service().jobs.token_at(self.node.machine.applied());
@@ -89,7 +90,7 @@ impl Leader {
 
     /// Submits jobs that expire in the next millisecond.
     fn submit_expiring(&mut self, queue: &str, count: usize) -> Vec<u64> {
-        self.submit(vec![(job_in(queue), vec![JobOption::Expires { after_ms: 1 }]); count])
+        self.submit(vec![(job_in(queue), vec![JobOption::Expires { after_ms: Millis(1) }]); count])
     }
 
     fn fail(&mut self, queue: &str, count: usize) -> Vec<u64> {
@@ -128,7 +129,7 @@ impl Leader {
             if expiries.is_empty() {
                 return listed(&self.node).into_iter().rev().collect();
             }
-            self.apply([Op::Trim(Trim { before_ms: 0, expiries })]);
+            self.apply([Op::Trim(Trim { before_ms: LogTime::ZERO, expiries })]);
         }
     }
 
@@ -211,7 +212,7 @@ fn a_deleted_failure_does_not_change_how_many_other_jobs_are_kept() {
     leader.settle();
     leader.apply([Op::Delete(Delete { jobs: vec![JobId(failed[0])] })]);
     leader.wait(1);
-    leader.apply([Op::Purge(Purge { queue: Some("mail".into()), state: None, older_than_ms: 0 })]);
+    leader.apply([Op::Purge(Purge { queue: Some("mail".into()), state: None, older_than_ms: Millis::ZERO })]);
     let others = leader.cancel("other", 5);
     assert_eq!(leader.settle(), others[3..]);
 }
@@ -228,7 +229,7 @@ fn deletion_passes_many_failed_jobs_only_once_and_keeps_up_with_any_rate() {
     let changes = leader.node.machine.take_changes();
     leader.write(&changes);
     let expiries = leader.node.state_store.expired(&leader.node.state, 0).unwrap().expiries;
-    leader.apply([Op::Trim(Trim { before_ms: 0, expiries })]);
+    leader.apply([Op::Trim(Trim { before_ms: LogTime::ZERO, expiries })]);
     leader.cancel("mail", 1_500);
     let changes = leader.node.machine.take_changes();
     leader.write(&changes);
@@ -269,7 +270,7 @@ fn an_old_log_deletes_nothing_until_its_upgrade_and_then_keeps_its_failed_jobs()
 fn stepped_back(leader: &mut Leader, now_ms: u64) -> Changes {
     leader.apply([Op::Tick]);
     let mut changes = leader.node.machine.take_changes();
-    changes.meta.now_ms = now_ms;
+    changes.meta.now = LogTime(now_ms);
     changes.records.skipped = Skipped::default();
     changes
 }
@@ -279,7 +280,7 @@ fn a_job_from_a_false_future_is_as_old_as_the_time_that_has_passed() {
     let mut leader = Leader::new(LogFormat::NEWEST, keep(9));
     leader.settle();
     leader.now_ms += 365 * DAY_MS;
-    let step = Command { elapsed_ms: Some(0), ..Command::of(leader.now_ms, Op::Tick, None) };
+    let step = Command { elapsed_ms: Some(Millis::ZERO), ..Command::of(Stamp(leader.now_ms), Op::Tick, None) };
     leader.node.machine.apply(leader.node.machine.applied() + 1, &step);
     leader.settle();
     leader.cancel("mail", 1);
@@ -298,7 +299,7 @@ fn a_step_forwards_deletes_jobs_only_once_it_has_lasted() {
     let jobs = leader.cancel("mail", 1);
     leader.settle();
     leader.now_ms += 365 * DAY_MS;
-    let step = Command { elapsed_ms: Some(0), ..Command::of(leader.now_ms, Op::Tick, None) };
+    let step = Command { elapsed_ms: Some(Millis::ZERO), ..Command::of(Stamp(leader.now_ms), Op::Tick, None) };
     leader.node.machine.apply(leader.node.machine.applied() + 1, &step);
     assert_eq!(leader.settle(), jobs);
     leader.wait(59_999);
@@ -313,11 +314,11 @@ fn a_purge_covers_no_later_job_and_is_not_held_up_by_one_from_a_false_future() {
     let from_future = leader.fail("mail", 1)[0];
     leader.fail("mail", 1);
     leader.wait(1);
-    leader.apply([Op::Purge(Purge { queue: None, state: None, older_than_ms: 0 })]);
+    leader.apply([Op::Purge(Purge { queue: None, state: None, older_than_ms: Millis::ZERO })]);
     let later = leader.fail("mail", 1)[0];
     let mut changes = leader.node.machine.take_changes();
     for (job, at_ms) in changes.records.jobs.iter_mut().zip([365 * DAY_MS, DAY_MS, 1]) {
-        Arc::make_mut(job).end.finished_at_ms = Some(at_ms);
+        Arc::make_mut(job).end.finished_at_ms = Some(LogTime(at_ms));
     }
     leader.write(&changes);
     assert_eq!((listed(&leader.node), stored(&leader.node)), (vec![later, from_future], 2));

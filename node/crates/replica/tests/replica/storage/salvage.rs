@@ -18,6 +18,7 @@ use raftdeck_replica::{
 };
 use raftdeck_state_machine::LogFormat;
 use raftdeck_test_support::{directory::TestDirectory, released};
+use raftdeck_types::Stamp;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use tokio_rusqlite::rusqlite::Connection;
 
@@ -34,7 +35,7 @@ type Jobs = BTreeMap<JobId, Vec<u8>>;
 /// Applies an entry and compacts the log, so that only the state has it.
 fn apply(node: &mut Opened, op: impl Into<group::GroupOp>) {
     let index = node.machine.applied() + 1;
-    let command = Command::of(index, op, None);
+    let command = Command::of(Stamp(index), op, None);
     let entry = Entry { index: Index(index), term: Term(3), kind: EntryKind::Command(command.encode()) };
     append(node, &[write(3, vec![entry], index)]);
     node.machine.apply(index, &command);
@@ -410,7 +411,7 @@ fn a_zeroed_block_of_the_write_ahead_log_of_the_log_costs_no_later_job() {
     let mut node = intact.open();
     node.log.execute_batch("pragma wal_checkpoint(truncate); pragma wal_autocheckpoint = 0").unwrap();
     for index in 1..=JOBS {
-        let command = Command::of(index, Op::Submit(Submit::of(vec![NewJob::default()])), None);
+        let command = Command::of(Stamp(index), Op::Submit(Submit::of(vec![NewJob::default()])), None);
         let entry = Entry { index: Index(index), term: Term(3), kind: EntryKind::Command(command.encode()) };
         append(&mut node, &[write(3, vec![entry], index)]);
     }

@@ -19,6 +19,7 @@ use raftdeck_replica::{
         snapshot::{self, backup, sealed},
     },
 };
+use raftdeck_types::{Millis, Stamp, WallTime};
 use tokio_rusqlite::rusqlite::Connection;
 
 use super::crash::Failing;
@@ -127,7 +128,7 @@ fn recover(files: &dyn Files, opened: &mut Opened, entries: Vec<Entry>) -> Resul
     let recovery_request = RecoveryRequest {
         recovery,
         source: Source::SetAside,
-        unix_ms: 1,
+        unix_ms: WallTime(1),
         is_dry_run: false,
         unchecked_user: None,
         file_settings: None,
@@ -203,13 +204,13 @@ fn with_corrupt_jobs(is_compacted: bool) -> Home {
         queues: vec![],
         handlers: vec!["other".into()],
         max_jobs: 1,
-        lease_ms: 60_000,
+        lease_ms: Millis(60_000),
         round_robin: false,
     };
     let mut jobs = vec![job; 10];
     jobs[1].handler = "other".into();
     let commands = [Op::Submit(Submit::of(jobs)), Op::Claim(claim), cancel(3), cancel(4)]
-        .map(|op| Command { elapsed_ms: Some(1), ..Command::of(1, op, None) });
+        .map(|op| Command { elapsed_ms: Some(Millis(1)), ..Command::of(Stamp(1), op, None) });
     let home = Home::new();
     let mut opened = home.open();
     for (index, command) in (1..).zip(&commands) {

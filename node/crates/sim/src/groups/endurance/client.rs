@@ -7,6 +7,7 @@ use bytes::Bytes;
 use raftdeck_jobs::{Cancel, Claim, JobId, NewJob, Op, Purge, Reply, Submit};
 use raftdeck_raft::NodeId;
 use raftdeck_replica::group::{Refused, Ticket};
+use raftdeck_types::Millis;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 
 use crate::{
@@ -122,7 +123,7 @@ impl Client {
                     queues,
                     handlers,
                     max_jobs: 10,
-                    lease_ms: LEASE_MS,
+                    lease_ms: Millis(LEASE_MS),
                     round_robin: false,
                 }),
             )?;
@@ -156,7 +157,10 @@ impl Client {
     /// Sends a purge unless a request is in flight. Returns whether a purge has been answered.
     pub(super) fn purge_again(&mut self, group: &mut Cluster) -> Result<bool, Violation> {
         if self.in_flight(group) == 0 {
-            self.send(group, Op::Purge(Purge { queue: Some(BACKLOG.into()), state: None, older_than_ms: 0 }))?;
+            self.send(
+                group,
+                Op::Purge(Purge { queue: Some(BACKLOG.into()), state: None, older_than_ms: Millis::ZERO }),
+            )?;
         }
         Ok(self.is_purged)
     }

@@ -9,6 +9,7 @@ use raftdeck_cross_group::{Cause, PeerError, Refusal};
 use raftdeck_jobs::Name;
 use raftdeck_replica::group::Machine;
 use raftdeck_shared::query::Query;
+use raftdeck_types::WallTime;
 use raftdeck_users::{Denial, Forwarded, Grant, Proof, Users};
 
 /// Tokens never expire in these runs, so any time will do.
@@ -47,7 +48,7 @@ impl KnownUsers {
 
     pub(super) fn authenticate(&self, name: &'static str) -> Result<Caller, PeerError> {
         let (users, index) = &*self.lock();
-        let grant = users.authenticate(name, Proof::Token(token_of(name)), NOW_MS).map_err(denied)?;
+        let grant = users.authenticate(name, Proof::Token(token_of(name)), WallTime(NOW_MS)).map_err(denied)?;
         Ok(Caller { known: self.clone(), name, grant, users_index: *index, is_outdated: false })
     }
 
@@ -55,7 +56,7 @@ impl KnownUsers {
     pub(super) fn review(&self, Caller { name, grant, users_index, .. }: Caller) -> Result<Caller, PeerError> {
         let (users, index) = &*self.lock();
         let forwarded = Forwarded { user: name.into(), proof: Proof::Token(token_of(name)), grant, users_index };
-        let grant = users.review(&forwarded, *index, NOW_MS).map_err(denied)?;
+        let grant = users.review(&forwarded, *index, WallTime(NOW_MS)).map_err(denied)?;
         Ok(Caller { known: self.clone(), name, is_outdated: grant != forwarded.grant, grant, users_index: *index })
     }
 }
@@ -72,7 +73,9 @@ fn denied(denial: Denial) -> PeerError {
 impl raftdeck_cross_group::Caller for Caller {
     fn check_current(&self) -> Result<(), PeerError> {
         let (users, _) = &*self.known.lock();
-        if self.is_outdated || !users.confirms(self.name, Proof::Token(token_of(self.name)), &self.grant, NOW_MS) {
+        if self.is_outdated
+            || !users.confirms(self.name, Proof::Token(token_of(self.name)), &self.grant, WallTime(NOW_MS))
+        {
             return Err(PeerError::new(Cause::Refused(Refusal::Denied), "the permissions have changed"));
         }
         Ok(())

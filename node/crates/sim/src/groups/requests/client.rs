@@ -9,7 +9,7 @@ use raftdeck_jobs::{Cancel, IfFailed, Job, JobId, JobOption, JobState, NewJob, O
 use raftdeck_raft::{GroupId, NodeId};
 use raftdeck_replica::group;
 use raftdeck_shared::{groups::GroupSet, wire};
-use raftdeck_types::Role;
+use raftdeck_types::{Role, WallTime};
 use raftdeck_users::{Change, Grant, Token};
 use rand::RngExt as _;
 
@@ -130,7 +130,8 @@ impl Client {
 
     pub(super) async fn add_user(&self, user: &str, queues: &[String], behind: Option<NodeId>) {
         self.change_user(user, grant(queues), behind).await;
-        self.change_user(user, Change::AddToken(Token { hash: token_of(user), expires_ms: u64::MAX }), behind).await;
+        self.change_user(user, Change::AddToken(Token { hash: token_of(user), expires_ms: WallTime::MAX }), behind)
+            .await;
     }
 
     pub(super) async fn submit_to_each(&self, queues: &[String]) -> Vec<JobId> {

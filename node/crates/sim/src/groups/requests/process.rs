@@ -14,6 +14,7 @@ use raftdeck_jobs::{Claim, NewJob, Op, Reply, SessionCall, SessionId, Submit};
 use raftdeck_raft::{GroupId, NodeId};
 use raftdeck_replica::{group::Prediction, scheduler::Proposal};
 use raftdeck_shared::wire::{self, answer, call::Request};
+use raftdeck_types::{LogTime, Millis};
 use raftdeck_users::audit::Outcome;
 
 use super::{
@@ -153,7 +154,7 @@ fn proposal_of(request: &Request) -> Proposal {
                 queues: request.queues.iter().map(Into::into).collect(),
                 handlers: request.handlers.iter().map(Into::into).collect(),
                 max_jobs: request.max_jobs,
-                lease_ms: request.lease_ms,
+                lease_ms: Millis(request.lease_ms),
                 round_robin: request.round_robin,
             };
             (Op::Claim(claim), request.session)
@@ -192,8 +193,8 @@ impl Host for Process {
         Duration::from_millis(self.runtime.now_ms())
     }
 
-    fn unix_ms(&self) -> u64 {
-        EPOCH_MS + self.runtime.now_ms()
+    fn unix_ms(&self) -> LogTime {
+        LogTime(EPOCH_MS + self.runtime.now_ms())
     }
 
     fn scaled(&self, default: Duration) -> Duration {

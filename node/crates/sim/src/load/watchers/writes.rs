@@ -5,6 +5,7 @@ use raftdeck_keys::{
     Access, Action, Alarm, AlarmKind, AuthChange, Compare, Delete, LeaseId, Op, Password, Put, Range, Relation, Sender,
     Span, Target, Txn, limits::TTL_MAX_S,
 };
+use raftdeck_types::Millis;
 use rand::{RngExt as _, rngs::StdRng};
 
 const KEYS: [&str; 5] = ["a/1", "a/2", "a/3", "b/1", "b/2"];
@@ -45,7 +46,7 @@ pub(super) fn draw(rng: &mut StdRng, revision: i64) -> Op {
             success: [vec![delete(rng, |_| Span::prefix(""))], puts(rng, &KEYS, lease)].concat(),
             ..Txn::default()
         })),
-        142 => Op::Outage { ms: 0 },
+        142 => Op::Outage { ms: Millis::ZERO },
         143..150 => {
             let key = KEYS[rng.random_range(0..KEYS.len())].into();
             Op::Do(Action::Put(Put { key, keeps_value: true, ..Put::default() }))

@@ -8,6 +8,7 @@ use raftdeck_keys::{CHANGE_TABLE, VALUE_TABLE};
 use raftdeck_raft::{EntryKind, GroupId, LogStart};
 use raftdeck_shared::groups::job_id_offset;
 use raftdeck_state_machine::{LogFormat, Persisted, SessionId};
+use raftdeck_types::LogTime;
 use tokio_rusqlite::rusqlite::{self, Connection};
 
 use super::{
@@ -129,7 +130,7 @@ impl Rebuild<'_> {
             last_job = last_job.max(recent.job.0);
             finish_seq = finish_seq.max(recent.finish_seq);
         }
-        Ok(Meta { next_id: JobId(last_job + 1), now_ms: 0, finish_seq, finished_digest: 0, state_hash: 0 })
+        Ok(Meta { next_id: JobId(last_job + 1), now: LogTime::ZERO, finish_seq, finished_digest: 0, state_hash: 0 })
     }
 
     /// Restores the missing finished jobs that `finish_order` lists. That table has no checksum, so we then rebuild it
@@ -342,7 +343,7 @@ fn load(conn: &Connection, position: &LogStart, meta: &Meta, mode: Mode<'_>) -> 
                 Mode::AsWritten => state.keys.restore(),
                 Mode::WithoutLost(values) => {
                     state.jobs.forget_lost(&census);
-                    state.keys.restore_without(values, meta.now_ms);
+                    state.keys.restore_without(values, meta.now);
                 }
             }
             Ok(())

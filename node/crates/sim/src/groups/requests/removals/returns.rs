@@ -15,6 +15,7 @@ use raftdeck_replica::group::{
     Change,
     recovery::{RecoveryRequest, Source},
 };
+use raftdeck_types::WallTime;
 use rand::RngExt as _;
 
 use super::{RemovalRun, SETTLE_MS, check};
@@ -75,7 +76,7 @@ impl RemovalRun<'_> {
         let recovery_request = RecoveryRequest {
             recovery: Recovery { group: GroupId::FIRST, node, generation: 1, silent: lost.clone() },
             source: Source::Replica,
-            unix_ms: self.world.nodes.now_ms(),
+            unix_ms: WallTime(self.world.nodes.now_ms()),
             is_dry_run: false,
             unchecked_user: None,
             file_settings: None,

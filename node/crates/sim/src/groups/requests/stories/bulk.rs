@@ -49,7 +49,7 @@ pub(super) async fn run(client: &Client) -> Result<(), Violation> {
 
 /// Returns the applied index of each queue's group, as a count would. A bulk action uses these to skip newer jobs.
 async fn count(client: &Client, queues: &[String]) -> AsOf {
-    let mut as_of = AsOf { now_ms: None, applied: [].into() };
+    let mut as_of = AsOf { now: None, applied: [].into() };
     for queue in queues {
         let group = client.group_of(queue);
         let applied = move |host: Process| async move {

@@ -2,6 +2,7 @@
 
 use raftdeck_raft::GroupId;
 use raftdeck_replica::group;
+use raftdeck_types::WallTime;
 use raftdeck_users::{Certificate, CertificateKind, Certified, Change, Denial, Grant, Op, Proof, Role, Users};
 
 use crate::{
@@ -24,7 +25,7 @@ pub(super) async fn run(client: &Client) -> Result<(), Violation> {
             2 => CertificateKind::Client { role, issuer: 2 },
             _ => CertificateKind::CeleryClient { role, issuer: 2 },
         };
-        recorded.push(Certificate { kind, expires_ms: u64::MAX - client.random_below(3).await as u64 });
+        recorded.push(Certificate { kind, expires_ms: WallTime(u64::MAX - client.random_below(3).await as u64) });
     }
     let as_viewer = Change::set(Grant::of(Role::Viewer));
     let (of_user, expected) = match client.random_below(3).await {
@@ -49,13 +50,16 @@ pub(super) async fn run(client: &Client) -> Result<(), Violation> {
 
     for users in client.runtime.until(move |world| users_of_each_node(world, index)).await {
         for certificate in &recorded {
-            let is_listed = users.certificates().unexpired(0).any(|(name, listed)| {
+            let is_listed = users.certificates().unexpired(WallTime::ZERO).any(|(name, listed)| {
                 name == HOLDER && listed.kind == certificate.kind && listed.expires_ms >= certificate.expires_ms
             });
             check(is_listed, "a recorded certificate stays listed", certificate)?;
         }
-        let found =
-            users.authenticate(HOLDER, Proof::Certificate(Certified { role: Role::Admin, has_all_keys: true }), 0);
+        let found = users.authenticate(
+            HOLDER,
+            Proof::Certificate(Certified { role: Role::Admin, has_all_keys: true }),
+            WallTime::ZERO,
+        );
         check(found == expected, "recording a certificate changes no right", (&found, &expected))?;
     }
     client.reached("certificates-recorded").await;

@@ -7,6 +7,7 @@ use raftdeck_cross_group::retention::trim;
 use raftdeck_jobs::{Claim, Failure, Failures, JobId, JobState, LeaseToken, Op};
 use raftdeck_raft::{GroupId, NodeId};
 use raftdeck_shared::cluster::{JobSettings, QueueSettings, RetentionScope};
+use raftdeck_types::Millis;
 
 use crate::{
     groups::requests::{
@@ -119,7 +120,7 @@ pub(super) fn claim_of(queue: &str) -> Claim {
         queues: vec![queue.into()],
         handlers: vec![HANDLER.into()],
         max_jobs: 1,
-        lease_ms: 60_000,
+        lease_ms: Millis(60_000),
         round_robin: false,
     }
 }

@@ -5,6 +5,7 @@ use raftdeck_cross_group::{Cause, Refusal};
 use raftdeck_jobs::JobState;
 use raftdeck_raft::GroupId;
 use raftdeck_shared::wire::BulkRequest;
+use raftdeck_types::WallTime;
 use raftdeck_users::{Change, Token};
 
 use crate::{
@@ -42,7 +43,7 @@ async fn through_a_stale_node(client: &Client) -> Result<(), Violation> {
     let revocation = match client.random_below(3).await {
         0 => Change::Disable,
         1 => Change::Remove,
-        _ => Change::RevokeToken { id: Token { hash: token_of(REVOKED), expires_ms: 0 }.id() },
+        _ => Change::RevokeToken { id: Token { hash: token_of(REVOKED), expires_ms: WallTime::ZERO }.id() },
     };
     client.change_user(REVOKED, revocation, Some(stale)).await;
     client.change_user(NARROWED, grant(&client.queues("other")), Some(stale)).await;

@@ -6,6 +6,7 @@ use futures_util::future::join_all;
 use raftdeck_cross_group::{Host as _, LocalGroup as _, schedule_names::set_unique, timeout};
 use raftdeck_jobs::{Name, Op};
 use raftdeck_replica::scheduler::Proposal;
+use raftdeck_types::LogTime;
 
 use crate::{
     cluster::EPOCH_MS,
@@ -57,7 +58,7 @@ async fn add(client: &Client, queue: String, name: Name) -> bool {
     let group = client.group_of(&queue);
     let mut set = each_second(&name);
     set.schedule.job.queue = queue.into();
-    set.schedule.start_ms = Some(2 * EPOCH_MS);
+    set.schedule.start_ms = Some(LogTime(2 * EPOCH_MS));
     client.runtime.sleep(client.random_below(100).await as u64).await;
     let work = move |host: Process| async move {
         let proposal = Proposal::of(Op::SetSchedule(set));
