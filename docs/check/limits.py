@@ -49,6 +49,7 @@ def evaluated(expressions: list[str]) -> set[int]:
     found: set[int] = set()
     for expression in expressions:
         expression = re.sub(r"Duration::from_secs\((.*)\)", r"(\1) * 1000", expression)
+        expression = re.sub(r"\bMillis\(", "(", expression).replace(".times(", " * (")
         expression = re.sub(r"\w+::| as \w+", "", expression)
         if re.fullmatch(r'[\w +*/<()"]+', expression):
             found |= values(ast.parse(expression, mode="eval").body)
