@@ -3,7 +3,7 @@
 //! | status | the job |
 //! |---|---|
 //! | 2xx | completes, with the body as its result |
-//! | 4xx, except 401, 403, 404, 408 and 429 | is discarded |
+//! | 400, 410, 413, 415 and 422 | is discarded |
 //! | others | is retried after its backoff, or after `Retry-After` if that is longer |
 //!
 //! If the body of a 2xx reply breaks off or hangs, the attempt fails.
@@ -39,8 +39,8 @@ use crate::{http_client::HttpClient, output::Tail, parents};
 /// The request timeout if the handler does not set one.
 const TIMEOUT_MS_DEFAULT: u64 = 30_000;
 
-/// The client errors that do not reject a job: a deployment, a rotated token or a busy server also causes them.
-const PASSING_CLIENT_ERRORS: [u16; 5] = [401, 403, 404, 408, 429];
+/// The statuses that judge the job itself. Any other may come from a proxy, a deployment or a busy server, and pass.
+const REJECTIONS: [u16; 5] = [400, 410, 413, 415, 422];
 
 const USER_AGENT: &str = concat!("raftdeck/", env!("CARGO_PKG_VERSION"));
 
@@ -80,7 +80,7 @@ pub(super) async fn run((handler, url): (&Handler, &str), client: &OnceCell<Http
     let wait = retry_after(response.headers(), SystemTime::now());
     match (status.as_u16(), wait.filter(|wait| *wait > Duration::from_millis(job.backoff_ms))) {
         (200..300, _) => read.and_then(|()| body.into_result()),
-        (code @ 400..500, _) if !PASSING_CLIENT_ERRORS.contains(&code) => Err(JobError::Discard(error)),
+        (code, _) if REJECTIONS.contains(&code) => Err(JobError::Discard(error)),
         (_, Some(wait)) => Err(JobError::RetryAfter(error, wait)),
         (_, None) => Err(JobError::Retry(error)),
     }
