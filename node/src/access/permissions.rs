@@ -32,6 +32,7 @@ pub(super) fn callers(path: &str) -> Option<Callers> {
         | "/raftdeck.v1.Jobs/List"
         | "/raftdeck.v1.Jobs/Schedules"
         | "/raftdeck.v1.Jobs/Limits"
+        | "/raftdeck.v1.BulkActions/CountDependents"
         | "/raftdeck.v1.Jobs/Workers" => READERS_OF_JOBS,
         "/raftdeck.v1.BulkActions/Act" | "/raftdeck.v1.BulkActions/RetryDependents" => OPERATORS,
         "/raftdeck.v1.Configuration/GetConfig" => READERS,

@@ -6,18 +6,20 @@ use std::{
     time::Duration,
 };
 
+use futures_util::future::try_join_all;
 use raftdeck_diagnosis::capacity::{Capacity, Resource, Scope};
 use raftdeck_raft::GroupId;
-use raftdeck_replica::group::Replica;
+use raftdeck_replica::{group::Replica, storage::jobs};
 use raftdeck_shared::wire::DiskSpace;
 use tokio::{
     task::{JoinHandle, spawn_blocking},
     time::timeout,
 };
 
-use crate::context::GroupContext;
+use crate::{api::StateDb, context::GroupContext};
 
 const DIRECTORY_TIMEOUT: Duration = Duration::from_millis(200);
+const ESTIMATE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Returns the capacities of a group that this node leads.
 pub(super) fn group_capacities(context: &GroupContext, replica: &Replica) -> Vec<Capacity> {
@@ -50,9 +52,15 @@ pub(super) fn disk_capacity(files: FileSizes, space: DiskSpace) -> Capacity {
     Capacity::new(Resource::Disk, files.bytes, files.bytes.saturating_add(usable_bytes))
 }
 
+/// Estimates the disk space of the failed jobs in all groups. Returns `None` if a database is busy or cannot be read.
+pub(super) async fn failed_bytes(state_dbs: &[StateDb]) -> Option<u64> {
+    let estimates = try_join_all(state_dbs.iter().map(|db| db.thread.read(jobs::failed_bytes)));
+    Some(timeout(ESTIMATE_TIMEOUT, estimates).await.ok()?.ok()?.into_iter().sum())
+}
+
 #[derive(Clone, Copy, Default)]
 pub(super) struct FileSizes {
-    bytes: u64,
+    pub(super) bytes: u64,
     /// The size of the damaged files that were set aside. It is included in `bytes`.
     pub(super) set_aside_bytes: u64,
 }

@@ -15,7 +15,7 @@ use raftdeck_diagnosis::{
     Kind,
     capacity::{Capacity, Forecast},
     credentials::explain_missing_workers,
-    node::NodeSample,
+    node::{NodeSample, blame_failed_jobs},
     pauses::Pauses,
     queues::Scan,
     replica::{FollowerSample, ReplicaHistory, ReplicaSample},
@@ -44,6 +44,7 @@ use super::{
     metrics::Source,
 };
 use crate::{
+    api::StateDb,
     context::{GroupContext, NodeContext},
     handle::ReplicaState,
 };
@@ -71,13 +72,14 @@ struct GroupReport {
 }
 
 /// Runs the diagnosis loop until the node stops.
-pub(crate) async fn watch(source: Source, data: PathBuf) {
+pub(crate) async fn watch(source: Source, state_dbs: Vec<StateDb>, data: PathBuf) {
     let context = &source.groups[0];
     let mut monitors: Vec<GroupMonitor> = source.groups.iter().map(|_| GroupMonitor::default()).collect();
     let mut directory = DataDirectory::new(data);
     let mut forecast = Forecast::default();
     let mut pauses = Pauses::default();
     let mut was_expired = false;
+    let mut failed_bytes = 0;
     let crashes = restore(context).await;
     loop {
         let files = directory.sizes().await;
@@ -115,6 +117,10 @@ pub(crate) async fn watch(source: Source, data: PathBuf) {
             continue;
         }
         found.extend(forecast.problems(&table, Uptime(millis(context.started.elapsed()))));
+        if let Some(problem) = found.iter_mut().find(|it| matches!(Kind::of(it), Kind::LowDisk | Kind::DiskFilling)) {
+            failed_bytes = capacities::failed_bytes(&state_dbs).await.unwrap_or(failed_bytes);
+            blame_failed_jobs(problem, failed_bytes, files.bytes, sample.disk_space);
+        }
         *context.problems.capacities() = table;
         found.extend(context.book.members().iter().filter_map(|member| context.links.problem(NodeId(member.node))));
         found.retain(|problem| !is_expected(context, problem));

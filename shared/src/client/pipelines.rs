@@ -2,21 +2,15 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use super::{Channel, Client, ClientError};
+use super::{
+    Channel, Client, ClientError,
+    requester::{Deadline, Repeat},
+    routes::Route,
+};
 use crate::{
     ids::JobId,
     wire::{self, bulk_actions_client::BulkActionsClient},
 };
-
-impl wire::Job {
-    /// Returns the names by which other jobs refer to this job in `waits_for`: its own and its batch's.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn awaited_as(&self) -> Vec<String> {
-        let batch = (!self.batch.is_empty()).then(|| format!("batch {} of queue {}", self.batch, self.queue));
-        [format!("job {}", self.id)].into_iter().chain(batch).collect()
-    }
-}
 
 /// The result of retrying a job's dependents.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -45,6 +39,23 @@ impl wire::RetryReply {
 }
 
 impl Client {
+    /// Counts the jobs that depend on these jobs, directly or not. See [`wire::CountDependentsRequest`].
+    ///
+    /// # Errors
+    /// See [`ClientError`].
+    pub async fn count_dependents(
+        &self,
+        request: wire::CountDependentsRequest,
+        timeout: Duration,
+    ) -> Result<u64, ClientError> {
+        let attempt = |route: Route, _| {
+            let request = request.clone();
+            async move { BulkActionsClient::new(route.channel).count_dependents(request).await }
+        };
+        let reply = self.requester.attempt(Deadline::after(timeout), timeout, Repeat::Allowed, attempt).await?;
+        Ok(reply.into_inner().jobs)
+    }
+
     /// Retries a job and then its dependents (see [`Client::retry_dependents`]) in a single request.
     ///
     /// # Errors

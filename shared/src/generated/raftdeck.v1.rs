@@ -702,7 +702,7 @@ pub struct BulkRequest {
     /// retry only: the maximum number of jobs per second, 100 by default
     #[prost(uint32, tag = "4")]
     pub rate: u32,
-    /// retry only: as in `RetryRequest`
+    /// retry only: as in `RetryRequest`, and also retry the jobs that have expired
     #[prost(bool, tag = "5")]
     pub force: bool,
     /// retry only: continue with the dependents, as in `RetryDependents`
@@ -721,6 +721,19 @@ pub struct RetryDependentsRequest {
     /// An additional parent, which is retried first. `keep_waiting` is implied, and its session is ignored.
     #[prost(message, optional, tag = "70")]
     pub retry: ::core::option::Option<RetryRequest>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CountDependentsRequest {
+    #[prost(uint64, repeated, tag = "1")]
+    pub parents: ::prost::alloc::vec::Vec<u64>,
+    /// count the jobs that still wait, instead of those that a failure has cancelled
+    #[prost(bool, tag = "2")]
+    pub blocked: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CountDependentsReply {
+    #[prost(uint64, tag = "1")]
+    pub jobs: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BulkReply {
@@ -750,6 +763,9 @@ pub struct BulkReply {
     /// the reference time for the ages in the query
     #[prost(uint64, tag = "8")]
     pub started_at_ms: u64,
+    /// jobs that a retry has skipped because they had expired; part of `skipped`
+    #[prost(uint64, tag = "9")]
+    pub expired: u64,
     /// the reply to `RetryDependentsRequest.retry`
     #[prost(message, optional, tag = "70")]
     pub retry: ::core::option::Option<RetryReply>,
@@ -1056,8 +1072,9 @@ pub struct Unique {
     #[prost(string, tag = "4")]
     pub if_exists: ::prost::alloc::string::String,
 }
-/// A dependency. The submit fails with OUT_OF_RANGE if the parent was deleted, or has already finished in a way that
-/// would cancel the new job.
+/// A dependency. The job reads the result of its parent, and is discarded if that is missing, unless `wait_only` or
+/// `if_failed` is set. The submit fails with OUT_OF_RANGE if the parent was deleted, and with PERMISSION_DENIED if the
+/// job would read a parent that the caller may not read.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct After {
     #[prost(uint64, tag = "1")]
@@ -1068,6 +1085,9 @@ pub struct After {
     /// instead of `job`: all jobs of this batch in the same queue; submit them first
     #[prost(string, tag = "3")]
     pub batch: ::prost::alloc::string::String,
+    /// the job does not get the parent's result; a batch never passes one
+    #[prost(bool, tag = "4")]
+    pub wait_only: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SubmitRequest {
@@ -1220,13 +1240,17 @@ pub struct ParentJob {
     /// how the parent ended; unspecified if it was deleted before this could be read
     #[prost(enumeration = "JobState", tag = "2")]
     pub state: i32,
-    /// Absent unless the parent completed, and the job's submitter may read it.
+    /// Absent unless the parent completed, and the dependency is not `wait_only`.
     #[prost(bytes = "bytes", optional, tag = "3")]
     pub result: ::core::option::Option<::prost::bytes::Bytes>,
     /// If not empty, why `result` is absent all the same: the parent has none, or the results of all parents exceed
     /// 2 MiB. In the second case, `Get` has it.
     #[prost(string, tag = "4")]
     pub missing_result: ::prost::alloc::string::String,
+    /// The job may run without this result, because of `wait_only`, `if_failed` or a forced retry. Only then can the
+    /// result be missing.
+    #[prost(bool, tag = "5")]
+    pub result_is_optional: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LeaseRef {
@@ -1492,7 +1516,7 @@ pub struct RetryRequest {
     pub id: u64,
     #[prost(message, optional, tag = "2")]
     pub session: ::core::option::Option<SessionCall>,
-    /// run a finished job now, ignoring its dependencies and any holder of its unique key
+    /// run the job now, ignoring its dependencies, missing results and its unique key
     #[prost(bool, tag = "3")]
     pub force: bool,
     /// leave a blocked job blocked, instead of running it now
@@ -1509,7 +1533,8 @@ pub struct RetryReply {
     /// the job was not already available
     #[prost(bool, tag = "3")]
     pub changed: bool,
-    /// Why nothing was done, if so: the job is running or completed, a parent has failed, or its unique key is taken.
+    /// Why nothing was done, if so: the job is running or completed, a parent has failed or its result is missing, or
+    /// its unique key is taken.
     #[prost(string, tag = "4")]
     pub refused: ::prost::alloc::string::String,
     /// the retry overrode a dependency that was not yet met
@@ -3232,6 +3257,16 @@ pub mod bulk_actions_client {
                 .insert(GrpcMethod::new("raftdeck.v1.BulkActions", "RetryDependents"));
             self.inner.server_streaming(req, path, codec).await
         }
+        /// Counts the jobs that depend on the given jobs, directly or not. It changes nothing.
+        pub async fn count_dependents(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CountDependentsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CountDependentsReply>,
+            tonic::Status,
+        > {
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.BulkActions/CountDependents", request.into_request()).await
+        }
     }
 }
 /// Generated server implementations.
@@ -3271,6 +3306,14 @@ pub mod bulk_actions_server {
             request: tonic::Request<super::RetryDependentsRequest>,
         ) -> std::result::Result<
             tonic::Response<Self::RetryDependentsStream>,
+            tonic::Status,
+        >;
+        /// Counts the jobs that depend on the given jobs, directly or not. It changes nothing.
+        async fn count_dependents(
+            &self,
+            request: tonic::Request<super::CountDependentsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CountDependentsReply>,
             tonic::Status,
         >;
     }
@@ -3448,6 +3491,10 @@ pub mod bulk_actions_server {
                         Ok(res)
                     };
                     Box::pin(fut)
+                }
+                "/raftdeck.v1.BulkActions/CountDependents" => {
+                    crate::unary::Handler::new(&self.inner, |service, request| T::count_dependents(service, request))
+                        .serve(unary, req)
                 }
                 _ => {
                     Box::pin(async move {
@@ -6607,6 +6654,7 @@ pub mod problem {
         RaiseWaiting = 5,
         AddHost = 6,
         SpeedUpSnapshot = 7,
+        ClearFailedJobs = 8,
     }
     impl Fix {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -6623,6 +6671,7 @@ pub mod problem {
                 Self::RaiseWaiting => "FIX_RAISE_WAITING",
                 Self::AddHost => "FIX_ADD_HOST",
                 Self::SpeedUpSnapshot => "FIX_SPEED_UP_SNAPSHOT",
+                Self::ClearFailedJobs => "FIX_CLEAR_FAILED_JOBS",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -6636,6 +6685,7 @@ pub mod problem {
                 "FIX_RAISE_WAITING" => Some(Self::RaiseWaiting),
                 "FIX_ADD_HOST" => Some(Self::AddHost),
                 "FIX_SPEED_UP_SNAPSHOT" => Some(Self::SpeedUpSnapshot),
+                "FIX_CLEAR_FAILED_JOBS" => Some(Self::ClearFailedJobs),
                 _ => None,
             }
         }

@@ -8,6 +8,7 @@ mod job_ids;
 mod job_state;
 pub mod keys;
 pub mod limits;
+mod not_started;
 mod progress;
 pub mod query;
 mod queue_name;
@@ -24,6 +25,7 @@ pub mod validation;
 pub use self::{
     job_ids::{JobId, LeaseToken, Name, scoped},
     job_state::{JobState, UnknownState},
+    not_started::not_started,
     progress::Progress,
     queue_name::{check_queue_name, partitions, queue_name, tag},
     raft_ids::{GroupId, Index, NodeId, Term},

@@ -101,6 +101,7 @@ subjects! {
     Overlap: "overlap", Some("overlap");
     Payload: "payload", Some("payload");
     PayloadOfSchedule: "payload of a schedule", Some("payload");
+    Parent: "parent", Some("after");
     PeriodOfRate: "period of a rate", None;
     PeriodOfUniqueKey: "period of a unique key", Some("unique.period_ms");
     Priority: "priority", Some("priority");

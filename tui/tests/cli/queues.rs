@@ -42,7 +42,7 @@ async fn a_list_goes_through_all_pages_and_a_wrong_filter_is_refused() {
         script.pages = vec![page(&[9, 8], 8), page(&[], 5), page(&[3], 0)];
     });
     let listed: serde_json::Value =
-        serde_json::from_str(&call_at(&fake, &["jobs", "--state", "failed", "--json"]).await.1).unwrap();
+        serde_json::from_str(&call_at(&fake, &["jobs", "--state", "discarded", "--json"]).await.1).unwrap();
     assert_eq!(Vec::from_iter(listed["jobs"].as_array().unwrap().iter().map(|job| job["id"].clone())), [9, 8, 3]);
     assert_eq!(fake.script.lock().unwrap().requests, ["list [7] before 0", "list [7] before 8", "list [7] before 5"]);
     let empty = "invalid value '' for '--error <TEXT>': it is empty, which would select all jobs; expected a text";

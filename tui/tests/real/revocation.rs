@@ -68,6 +68,7 @@ const OF_ANY_QUEUE: &[&str] = &[
     "Jobs.Register",
     "Jobs.Limits",
     "BulkActions.RetryDependents",
+    "BulkActions.CountDependents",
     "Watch.Watch",
     "Lease.LeaseGrant",
     "Lease.LeaseKeepAlive",

@@ -1,4 +1,5 @@
 //! Retries the jobs that were cancelled because a parent failed, then their dependents, and so on across all groups.
+//! Without the retries, the same walk counts the dependents.
 //!
 //! Each group indexes dependents by the condition that they waited for, so the cost is proportional to the number
 //! found. The walk also passes through blocked jobs, so that repeating an interrupted call finds the remaining jobs.
@@ -139,7 +140,7 @@ pub async fn retry<H: Host>(host: H, caller: H::Caller, parents: &[JobId]) -> Re
 
 /// Retries the dependents of these jobs, as part of `action`.
 pub(crate) async fn retry_in<H: Host>(action: &mut Action<H>, parents: &[JobId]) -> Result<BulkReply, PeerError> {
-    let mut walk = Walk { action, revived: Revived::default(), visited: BTreeSet::new(), next_level: BTreeSet::new() };
+    let mut walk = Walk::new(action, Purpose::Retry);
     let outcome = walk.run(parents).await;
     let Revived { retried, refused } = walk.revived;
     match outcome {
@@ -157,9 +158,27 @@ pub(crate) async fn retry_in<H: Host>(action: &mut Action<H>, parents: &[JobId])
     })
 }
 
+/// Counts the direct and indirect dependents of these jobs: the blocked ones, or else those that a parent cancelled.
+pub async fn count<H: Host>(host: H, caller: H::Caller, parents: &[JobId], blocked: bool) -> Result<u64, PeerError> {
+    let mut action = Action::new(host, caller, wire::BulkAction::default(), Vec::new());
+    let mut walk = Walk::new(&mut action, if blocked { Purpose::CountBlocked } else { Purpose::CountCancelled });
+    walk.visited.extend(parents);
+    walk.run(parents).await?;
+    Ok(walk.counted)
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    Retry,
+    CountCancelled,
+    CountBlocked,
+}
+
 /// The state of a breadth-first walk over the dependents.
 struct Walk<'a, H: Host> {
     action: &'a mut Action<H>,
+    purpose: Purpose,
+    counted: u64,
     /// The jobs that were retried or refused so far.
     revived: Revived,
     /// The jobs whose dependents we have already searched for, or queued a search for.
@@ -168,7 +187,12 @@ struct Walk<'a, H: Host> {
     next_level: BTreeSet<Condition>,
 }
 
-impl<H: Host> Walk<'_, H> {
+impl<'a, H: Host> Walk<'a, H> {
+    fn new(action: &'a mut Action<H>, purpose: Purpose) -> Self {
+        let revived = Revived::default();
+        Walk { action, purpose, counted: 0, revived, visited: BTreeSet::new(), next_level: BTreeSet::new() }
+    }
+
     async fn run(&mut self, parents: &[JobId]) -> Result<(), PeerError> {
         let count = self.action.host.group_count();
         let groups = Vec::from_iter(GroupSet::all(count).iter());
@@ -188,7 +212,7 @@ impl<H: Host> Walk<'_, H> {
                 let first_pages = join_all(asks).await;
                 for (&group, page) in groups.iter().zip(first_pages) {
                     let mut page = page?;
-                    while let Some(after) = self.retry_page(group, page).await? {
+                    while let Some(after) = self.visit(group, page).await? {
                         page = self.action.call_leader(group, &FindDependents { after, ..first.clone() }).await?;
                     }
                 }
@@ -197,7 +221,23 @@ impl<H: Host> Walk<'_, H> {
         Ok(())
     }
 
-    /// Retries the cancelled jobs in a page and queues their dependents. Returns where the next page starts.
+    /// Handles a page, and returns where the next one starts.
+    async fn visit(&mut self, group: GroupId, page: Dependents) -> Result<Option<JobId>, PeerError> {
+        if self.purpose == Purpose::Retry {
+            return self.retry_page(group, page).await;
+        }
+        for (id, awaited_as) in page.found {
+            let is_counted = page.cancelled.jobs.contains(&id) == (self.purpose == Purpose::CountCancelled);
+            // A retry passes through a blocked job, but a cancellation ends at a job that has already finished.
+            if (is_counted || self.purpose == Purpose::CountCancelled) && self.visited.insert(id) {
+                self.counted += u64::from(is_counted);
+                self.next_level.extend(awaited_as);
+            }
+        }
+        Ok(page.next)
+    }
+
+    /// Retries the cancelled jobs in a page and queues their dependents.
     async fn retry_page(&mut self, group: GroupId, page: Dependents) -> Result<Option<JobId>, PeerError> {
         // A job that was refused gets another chance when another of its parents is retried.
         for (id, _) in &page.found {
@@ -210,6 +250,8 @@ impl<H: Host> Walk<'_, H> {
             let outcome = self.action.call_leader(group, &RetrySelected { selection, force: false }).await?;
             self.revived.retried.extend(outcome.retried);
             self.revived.refused.extend(outcome.refused);
+            let expired = |id| (id, format!("job {id} has expired; retry it by its id to run it all the same"));
+            self.revived.refused.extend(outcome.expired.into_iter().map(expired));
         }
         for (id, awaited_as) in page.found {
             if !self.revived.refused.contains_key(&id) && self.visited.insert(id) {

@@ -1,13 +1,22 @@
-//! The reads that a leader does before proposing a submit or retry: parent jobs in any group, and a lock in group 1.
+//! The reads that a leader does before proposing a submit or retry: parent jobs in any group, the failed jobs of a
+//! batch, and a lock in group 1.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, ops::ControlFlow};
 
-use futures_util::future::try_join_all;
-use raftdeck_jobs::{JobId, LockReading, Lookup, Name, Parents, Readings, Resume, Retry, Submit};
+use futures_util::future::{try_join, try_join_all};
+use raftdeck_jobs::{
+    FailedRun, Input, Job, JobId, JobState, LockReading, Lookup, Name, Parent, Parents, Readings, Resume, Retry, Submit,
+};
 use raftdeck_raft::GroupId;
+use raftdeck_replica::storage::jobs::kept_input;
+use raftdeck_state_machine::Skipped;
+use raftdeck_types::{LogTime, query::Query};
 use serde::{Deserialize, Serialize};
 
-use crate::{Host, Kind, LocalGroup, OTHER_GROUP_TIMEOUT, PeerError, PeerRequest, call_leader};
+use crate::{
+    Host, Kind, LocalGroup, OTHER_GROUP_TIMEOUT, PeerError, PeerRequest, call_leader,
+    search::{Collector, Search},
+};
 
 /// Maximum number of parents to look up at once, since a lookup blocks the replica.
 pub const LOOKUPS_MAX: usize = 256;
@@ -45,10 +54,13 @@ impl PeerRequest for ReadLock {
     }
 }
 
-/// Reads the parents and the lock that a submit depends on.
+/// Reads the parents, the batches and the lock that a submit depends on.
 pub async fn readings_for<H: Host>(host: &H, group: &H::Group, submit: &Submit) -> Result<Readings, PeerError> {
-    let parents = read_parents(host, group, submit.parents()).await?;
-    Ok(Readings { parents, lock: read_lock(host, group, submit).await? })
+    Ok(Readings {
+        parents: read_inputs(host, group, submit.parents(), &submit.read_parents()).await?,
+        lock: read_lock(host, group, submit).await?,
+        purged_runs: purged_runs(group, submit).await?,
+    })
 }
 
 /// Builds the operation that retries a job. With `keeps_waiting`, a blocked job stays blocked unless `force` is set.
@@ -59,12 +71,112 @@ pub async fn build_retry<H: Host>(
     force: bool,
     keeps_waiting: bool,
 ) -> Result<Retry, PeerError> {
-    let mut retry = if keeps_waiting && !force { lookup.retry_unless_blocked() } else { lookup.retry() };
+    let mut retry = match (force, keeps_waiting) {
+        (true, _) => lookup.forced_retry(),
+        (false, true) => lookup.retry_unless_blocked(),
+        (false, false) => lookup.retry(),
+    };
     if let Some(record) = &retry.record {
-        let parents = read_parents(host, group, record.job.options.parents().collect()).await?;
+        let all = BTreeSet::from_iter(record.job.options.parents());
+        let read = raftdeck_jobs::read_parents(record.job.options.iter());
+        let mut parents = read_inputs(host, group, all.clone(), &read).await?;
+        let lacks_input = |parent: &JobId| match parents.states.get(parent) {
+            None | Some(Parent::Deleted) => true,
+            Some(Parent::Finished(JobState::Completed)) => {
+                read.contains(parent) && !parents.results.contains_key(parent)
+            }
+            Some(Parent::Live | Parent::Finished(_) | Parent::Unknown) => false,
+        };
+        let mut kept = kept_inputs(group, all.into_iter().filter(lacks_input).collect()).await?;
+        kept.results.retain(|parent, _| read.contains(parent));
+        parents.extend([kept]);
         retry.resume = Some(Resume { parents, force });
     }
     Ok(retry)
+}
+
+/// Reads the state of all parents, and the results of those in `read`. The others take none of the room for results.
+async fn read_inputs<H: Host>(
+    host: &H,
+    group: &H::Group,
+    all: BTreeSet<JobId>,
+    read: &BTreeSet<JobId>,
+) -> Result<Parents, PeerError> {
+    let (mut parents, only_awaited) =
+        try_join(read_parents(host, group, read.clone()), read_parents(host, group, &all - read)).await?;
+    parents.states.extend(only_awaited.states);
+    Ok(parents)
+}
+
+/// Reads what this group keeps of these parents for its failed jobs.
+async fn kept_inputs(group: &impl LocalGroup, ids: Vec<JobId>) -> Result<Parents, PeerError> {
+    if ids.is_empty() {
+        return Ok(Parents::default());
+    }
+    // Check memory first, since an input only leaves it once the state database has it.
+    let unwritten =
+        group.read_jobs(move |jobs, _| Vec::from_iter(ids.iter().map(|id| (*id, jobs.unwritten_input(*id)))));
+    let unwritten = unwritten.await?;
+    let read = group.read_state_db(move |conn, store| {
+        let mut kept = Parents::default();
+        for (parent, input) in unwritten.clone() {
+            let result = match (input, kept_input(conn, parent)?) {
+                (Some(Input::Result(result)), _) | (_, Some(Some(result))) => Some(result),
+                (Some(Input::Evicted), _) => store.parent_result(conn, parent)?,
+                (Some(Input::NoResult), _) | (None, Some(None)) => None,
+                (None, None) => continue,
+            };
+            kept.states.insert(parent, Parent::Finished(JobState::Completed));
+            kept.results.extend(result.map(|result| (parent, result)));
+        }
+        Ok(kept)
+    });
+    read.await
+}
+
+/// Returns the failed runs that the jobs of a submit would join, although none of their failed jobs is left.
+async fn purged_runs(group: &impl LocalGroup, submit: &Submit) -> Result<Vec<FailedRun>, PeerError> {
+    let batches = submit.batches();
+    if batches.is_empty() {
+        return Ok(Vec::new());
+    }
+    let runs = group.read_jobs(move |jobs, _| {
+        Vec::from_iter(batches.iter().filter_map(|(queue, batch)| jobs.failed_run(queue, batch)))
+    });
+    let mut purged = Vec::new();
+    for run in runs.await? {
+        if !has_failed_job(group, &run).await? {
+            purged.push(run);
+        }
+    }
+    Ok(purged)
+}
+
+async fn has_failed_job(group: &impl LocalGroup, run: &FailedRun) -> Result<bool, PeerError> {
+    let query = Query::default().in_states(&[JobState::Cancelled, JobState::Discarded]);
+    let search = Search { group, query: query.into(), now: LogTime::ZERO };
+    let mut before = JobId(run.last_failed.0 + 1);
+    loop {
+        let step = search.step(before, RunMember { run: run.clone(), is_found: false }).await?;
+        match step.searched.next {
+            Some(next) if !step.found.is_found && next > run.first_failed => before = next,
+            Some(_) | None => return Ok(step.found.is_found),
+        }
+    }
+}
+
+/// Looks for any job of a run.
+#[derive(Clone)]
+struct RunMember {
+    run: FailedRun,
+    is_found: bool,
+}
+
+impl Collector for RunMember {
+    fn add(&mut self, job: &Job, _: Skipped) -> ControlFlow<()> {
+        self.is_found = job.scoped_batch().as_ref() == Some(&self.run.name);
+        if self.is_found || job.id < self.run.first_failed { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    }
 }
 
 /// Reads the state of parent jobs. Parents in another group that does not answer are omitted.

@@ -191,14 +191,14 @@ const DESCRIPTIONS: &[Description] = &[
         name: "low_disk",
         severity: Severity::Critical,
         hint: "free space on its disk",
-        advice: "delete what fills its disk, or enlarge the disk; if its data directory takes the space, delete failed jobs with `raftdeck purge --state failed`",
+        advice: "delete what fills its disk, or enlarge the disk",
     },
     Description {
         kind: Kind::DiskFilling,
         name: "disk_filling",
         severity: Severity::Warning,
         hint: "find what grows",
-        advice: "find what grows on its disk, or enlarge the disk; failed jobs stay in its data directory until you retry them, or run `raftdeck purge --state failed`",
+        advice: "find what grows on its disk, or enlarge the disk",
     },
     Description {
         kind: Kind::SlowDisk,
@@ -338,7 +338,7 @@ const DESCRIPTIONS: &[Description] = &[
         name: "writes_refused",
         severity: Severity::Critical,
         hint: "free disk or memory",
-        advice: "cancel or purge jobs, delete keys, or add disk space or memory; `raftdeck share list` shows what each user holds",
+        advice: "for a disk, follow the remedy of that problem; for memory, cancel jobs, delete keys or add memory; `raftdeck share list` shows what each user holds",
     },
     Description {
         kind: Kind::NearLimit,

@@ -2,10 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use raftdeck_shared::wire::{DiskSpace, Downtime, MB, NodeStatus, Problem, ProblemCause};
-use raftdeck_types::{Millis, WallTime, round_trip};
+use raftdeck_shared::wire::{DiskSpace, Downtime, MB, NodeStatus, Problem, ProblemCause, problem::Fix};
+use raftdeck_types::{Millis, WallTime, round_trip, size};
 
 use crate::Kind;
+
+/// From this share of a node's data on, failed jobs are a reason for a full disk.
+const FAILED_PERCENT_MIN: u64 = 20;
 
 const SLOW_FSYNC_MS: Millis = Millis(200);
 const HUNG_FSYNC_MS: Millis = Millis(2_000);
@@ -105,6 +108,16 @@ fn crashing(sample: &NodeSample) -> Option<Problem> {
 fn low_disk(sample: &NodeSample) -> Option<Problem> {
     let space = sample.disk_space;
     space.is_low().then(|| Kind::LowDisk.problem(sample.node, format!("low on disk space: {space}")))
+}
+
+/// Adds to a problem with the disk that failed jobs take the space, if they do: they are a large part of the node's
+/// data, and the disk would have enough room without them.
+pub fn blame_failed_jobs(problem: &mut Problem, failed_bytes: u64, data_bytes: u64, space: DiskSpace) {
+    let is_large = failed_bytes > data_bytes / 100 * FAILED_PERCENT_MIN;
+    if is_large && space.free_bytes + failed_bytes >= space.limit_bytes {
+        problem.detail += &format!("; failed jobs take about {}", size::format(failed_bytes));
+        problem.fix = Fix::ClearFailedJobs.into();
+    }
 }
 
 fn slow_disk(sample: &NodeSample) -> Option<Problem> {

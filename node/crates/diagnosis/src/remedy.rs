@@ -150,6 +150,9 @@ impl Remedy {
             _ if problem.fix() == Fix::SpeedUpSnapshot => {
                 "its snapshot takes too long: check the bandwidth of its link to the leader, or write less meanwhile"
             }
+            _ if problem.fix() == Fix::ClearFailedJobs => {
+                "fix what `raftdeck errors` shows and run `raftdeck retry --state failed`, give those jobs up with `raftdeck purge --state failed`, or enlarge the disk"
+            }
             kind => kind.advice(),
         };
         let placeholders = [

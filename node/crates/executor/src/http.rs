@@ -117,8 +117,8 @@ fn request(handler: &Handler, url: &Uri, key: Option<Vec<u8>>, job: &Job) -> Res
     if let Some(at_ms) = job.scheduled_at_ms {
         request = request.header("raftdeck-schedule", &job.schedule).header("raftdeck-scheduled-at", rfc3339(at_ms));
     }
-    if !job.parents.is_empty() {
-        request = request.header("raftdeck-parents", parents::header(&job.parents));
+    for (name, value) in parents::headers(&job.parents).into_iter().filter(|(_, value)| !value.is_empty()) {
+        request = request.header(name, value);
     }
     if let Some(key) = key {
         request = request.header("webhook-signature", sign(&key, &id, timestamp, &job.payload));

@@ -58,6 +58,7 @@ use tracing::warn;
 use crate::{
     directory, groups, launch,
     output::Tail,
+    parents,
     sandbox::{self, Account},
     stderr::Stderr,
     steps::StepPipe,
@@ -146,6 +147,7 @@ fn prepare(handler: &Handler, host: &Host, job: &Job) -> Result<(Command, Scratc
             .map_err(|error| format!("no room for the results of parents: {error}"))?;
         let ids = Vec::from_iter(job.parents.iter().map(|parent| parent.id.to_string()));
         command.env("PARENTS", ids.join(" ")).env("PARENT_RESULTS", directory);
+        command.env("MISSING_RESULTS", Vec::from_iter(job.parents.iter().filter_map(parents::why_missing)).join("\n"));
     }
     if let Some(at_ms) = job.scheduled_at_ms {
         command

@@ -256,7 +256,7 @@ async fn cancel(call: HttpCall, _: Nothing) -> Result<Changed, Error> {
 struct Retry {
     /// Also retry dependent jobs that were cancelled by the failure.
     dependents: Option<bool>,
-    /// Run a discarded or cancelled job now, ignoring its dependencies and its unique key.
+    /// Run the job now, ignoring its dependencies, missing results and its unique key.
     force: Option<bool>,
 }
 

@@ -60,8 +60,9 @@ fn options_of(job: &wire::Job, now_ms: u64) -> BTreeMap<&'static str, Value> {
         0 => json!({"key": key, "until": until}),
         _ => json!({"key": key, "period_ms": period_ms}),
     });
-    let after = options.after.iter().map(|wire::After { job, batch, if_failed }| match job {
+    let after = options.after.iter().map(|wire::After { job, batch, if_failed, wait_only }| match job {
         0 => json!({"batch": batch, "if_failed": if_failed}),
+        _ if *wait_only => json!({"job": job, "if_failed": if_failed, "wait_only": true}),
         _ => json!({"job": job, "if_failed": if_failed}),
     });
     let all = [
@@ -136,7 +137,7 @@ pub fn read(line: &str) -> Result<Line, String> {
 }
 
 /// Refuses a dependency of an exported job that would mean something else after the import.
-fn check_carries_over(wire::After { job, batch, if_failed }: &wire::After) -> Result<(), String> {
+fn check_carries_over(wire::After { job, batch, if_failed, .. }: &wire::After) -> Result<(), String> {
     if *job > 0 {
         return Err(format!(
             "after: job {job} is an id from the export, and imported jobs get new ids; remove `after`, or remove `id` \

@@ -96,7 +96,7 @@ struct Unique {
 #[serde(
     untagged,
     deny_unknown_fields,
-    expecting = "expected the id of a job, or an object with `job` or `batch`, and perhaps `if_failed`"
+    expecting = "expected the id of a job, or an object with `job` or `batch`, and perhaps `if_failed` or `wait_only`"
 )]
 enum After {
     Id(u64),
@@ -104,6 +104,8 @@ enum After {
         job: u64,
         /// If the dependency fails: `cancel` this job (the default), `run` it anyway, or run it `only` in that case.
         if_failed: Option<String>,
+        /// Only wait for the job, and do not read its result.
+        wait_only: Option<bool>,
     },
     Batch {
         batch: String,
@@ -122,12 +124,12 @@ struct Fence {
 
 impl From<After> for wire::After {
     fn from(after: After) -> wire::After {
-        let (job, batch, if_failed) = match after {
-            After::Id(job) => (job, String::new(), None),
-            After::Job { job, if_failed } => (job, String::new(), if_failed),
-            After::Batch { batch, if_failed } => (0, batch, if_failed),
+        let (job, batch, if_failed, wait_only) = match after {
+            After::Id(job) => (job, String::new(), None, None),
+            After::Job { job, if_failed, wait_only } => (job, String::new(), if_failed, wait_only),
+            After::Batch { batch, if_failed } => (0, batch, if_failed, None),
         };
-        wire::After { job, batch, if_failed: if_failed.unwrap_or_default() }
+        wire::After { job, batch, if_failed: if_failed.unwrap_or_default(), wait_only: wait_only.unwrap_or_default() }
     }
 }
 

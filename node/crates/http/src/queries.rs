@@ -2,7 +2,7 @@
 
 use raftdeck_shared::{
     client::BulkAction,
-    query::{Query, states_named},
+    query::{Query, States},
     wire,
 };
 use schemars::JsonSchema;
@@ -67,12 +67,11 @@ async fn list(call: HttpCall, filter: Filter) -> Result<Page, Error> {
     if filter.error.as_deref() == Some("") {
         return Err(Error::in_field("error", "it is empty, which would select all jobs; expected a text"));
     }
-    let states = filter.state.iter().flat_map(|states| states.split(',')).map(states_named);
-    let states = states.collect::<Result<Vec<_>, _>>().map_err(|why| Error::in_field("state", why))?;
+    let states = filter.state.iter().flat_map(|states| states.split(',')).map(str::parse::<States>);
+    let states = states.collect::<Result<States, _>>().map_err(|why| Error::in_field("state", why))?;
     let query = parse(&filter.query.unwrap_or_default())?.with_payload(&filter.payload.unwrap_or_default());
     let request = wire::ListRequest {
-        query: query.to_string(),
-        states: states.into_iter().flatten().map(|state| state.number().into()).collect(),
+        query: query.among(states).to_string(),
         queue: filter.queue.unwrap_or_default(),
         handler: filter.handler.unwrap_or_default(),
         batch: filter.batch.unwrap_or_default(),
@@ -173,7 +172,7 @@ struct RetryMatching {
     rate: Option<std::num::NonZeroU32>,
     /// Also retry dependent jobs that were cancelled by the failures.
     dependents: Option<bool>,
-    /// Run the jobs now, ignoring their dependencies and unique keys.
+    /// Run the jobs now, ignoring their dependencies, missing results, unique keys and expiry.
     force: Option<bool>,
 }
 
@@ -183,6 +182,8 @@ struct Acted {
     done: u64,
     /// The number of matching jobs that were left alone: they were refused, had changed, or are newer than `as_of`.
     skipped: u64,
+    /// How many of the skipped jobs a retry left alone because they had expired.
+    expired: u64,
     /// The ids of dependent jobs that were also retried.
     dependents: Vec<u64>,
     /// Why jobs were not retried.
@@ -202,8 +203,8 @@ fn request(action: BulkAction, Matching { query, as_of }: Matching) -> Result<wi
 }
 
 async fn act(call: HttpCall, request: wire::BulkRequest) -> Result<Acted, Error> {
-    let wire::BulkReply { done, skipped, dependents, refusals, .. } = call.node.act(request).await?;
-    Ok(Acted { done, skipped, dependents, refused: refusals.into_values().collect() })
+    let wire::BulkReply { done, skipped, expired, dependents, refusals, .. } = call.node.act(request).await?;
+    Ok(Acted { done, skipped, expired, dependents, refused: refusals.into_values().collect() })
 }
 
 async fn cancel(call: HttpCall, matching: Matching) -> Result<Acted, Error> {

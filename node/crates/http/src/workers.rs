@@ -139,18 +139,19 @@ struct ClaimedJob {
 struct Parent {
     id: u64,
     state: State,
-    /// The parent's result. Null if it did not complete, or if the result is missing or not UTF-8.
+    /// The parent's result. Null if it did not complete or was only awaited, or if the result is missing or not UTF-8.
     result: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     result_base64: Option<String>,
     /// Why the result of a completed parent is missing: it has none, or the results of all parents exceed 2 MiB.
+    /// Only a job with `if_failed`, or one whose retry was forced, starts like that.
     #[serde(skip_serializing_if = "Option::is_none")]
     missing_result: Option<String>,
 }
 
 impl From<wire::ClaimedJob> for ClaimedJob {
     fn from(job: wire::ClaimedJob) -> ClaimedJob {
-        let parent = |wire::ParentJob { id, state, result, missing_result }| {
+        let parent = |wire::ParentJob { id, state, result, missing_result, result_is_optional: _ }| {
             let (result, result_base64) = text_or_base64(result);
             Parent { id, state: state.into(), result, result_base64, missing_result: non_empty(missing_result) }
         };

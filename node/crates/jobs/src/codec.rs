@@ -24,7 +24,7 @@ use crate::{
     },
     ops::*,
     schedule::Extras,
-    state::lease::Lease,
+    state::{batch_runs::FailedRun, lease::Lease},
 };
 
 type NewJobs<'a> = Cow<'a, [(NewJob, Vec<JobOption>)]>;
@@ -85,6 +85,7 @@ pub enum Field<'a> {
     CompressedPayload(usize, Arc<CompressedPayload>),
     /// The ack at this position has no result.
     LacksResult(usize),
+    PurgedRuns(Cow<'a, [FailedRun]>),
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -132,6 +133,10 @@ impl<'a> Field<'a> {
                 let Op::Ack(Acks { acks }) = op else { return Err(MisplacedField) };
                 acks.get_mut(position).ok_or(MisplacedField)?.lacks_result = true;
             }
+            Field::PurgedRuns(runs) => {
+                let Op::Submit(Submit { read: Some(read), .. }) = op else { return Err(MisplacedField) };
+                read.purged_runs = runs.into_owned();
+            }
         }
         Ok(())
     }
@@ -140,7 +145,12 @@ impl<'a> Field<'a> {
 impl<'a> Logged<'a> {
     /// Returns the log form of an operation. The user is only logged if the operation has new jobs to charge to them.
     pub fn of(op: &'a Op, user: Option<&'a str>) -> Logged<'a> {
-        let logged = Logged::without_new_fields(op).with_compressed_payloads().with_new_fields(op);
+        let mut logged = Logged::without_new_fields(op).with_compressed_payloads().with_new_fields(op);
+        if let Op::Submit(Submit { read: Some(read), .. }) = op
+            && !read.purged_runs.is_empty()
+        {
+            logged = logged.extended(vec![Field::PurgedRuns(Borrowed(&read.purged_runs))]);
+        }
         match user {
             Some(user) if op.new_jobs().next().is_some() => Logged::Owned(user.into(), Box::new(logged)),
             _ => logged,

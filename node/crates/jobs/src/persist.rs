@@ -22,6 +22,7 @@ use crate::{
     state::{
         Jobs,
         block::Block,
+        failed_inputs::Input,
         withdrawn::{FinishedCounters, Withdrawn},
     },
 };
@@ -54,6 +55,8 @@ pub struct JobRecords {
     pub withdrawn: Withdrawn,
     /// The parents whose results are written along with these records, as rows of their table.
     pub results: BTreeSet<JobId>,
+    /// The inputs to keep if a failed job has that parent.
+    pub inputs: BTreeMap<JobId, Input>,
 }
 
 /// Live jobs as they are read from the state database.
@@ -226,6 +229,7 @@ impl Jobs {
             expiries,
             withdrawn,
             results,
+            inputs: self.failed_inputs.take(),
         }
     }
 
@@ -235,6 +239,7 @@ impl Jobs {
         self.drop_finished(&records.jobs);
         self.deleted.retain(|which| !records.deleted.contains(which));
         self.withdrawals.persisted(&records.withdrawn);
+        self.failed_inputs.persisted(&records.inputs);
     }
 
     /// Makes written jobs cold, newest first, while warm jobs use more than `warm_bytes`. For jobs that are not

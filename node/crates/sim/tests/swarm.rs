@@ -160,6 +160,7 @@ fn seeds_make_requests_that_span_groups() {
         "retry-with-dependents",
         "outcomes-of-parents",
         "failed-jobs-kept",
+        "failed-jobs-keep-inputs",
         "differing-files",
         "held-cluster",
         "size-bound",

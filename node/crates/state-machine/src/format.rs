@@ -87,6 +87,10 @@ pub enum Feature {
     RatesKeepStarts,
     /// The certificates of a removed user stay refused, and the record of a certificate says which keys it opens.
     ClosedAccess,
+    /// A job does not start without a result that it reads, and a failed job keeps the results of its parents.
+    RequiredInputs,
+    /// A batch that has failed starts afresh when its name is used again.
+    BatchRuns,
 }
 
 impl Feature {
@@ -117,6 +121,7 @@ impl Feature {
             | Feature::FixedMaxAttempts
             | Feature::RatesKeepStarts
             | Feature::ClosedAccess => LogFormat(9),
+            Feature::RequiredInputs | Feature::BatchRuns => LogFormat(10),
         }
     }
 }

@@ -204,6 +204,17 @@ impl<T: Table> Tracked<T> {
         rows.inspect(visit).map(|(key, row)| (key, &row.value))
     }
 
+    /// Returns the row with the highest key below `key`.
+    pub fn last_before<Q: Ord + ?Sized>(&self, key: &Q) -> Option<(&T::Key, &T::Value)>
+    where
+        T::Key: Borrow<Q>,
+    {
+        self.rows
+            .range::<Q, _>((Bound::Unbounded, Bound::Excluded(key)))
+            .next_back()
+            .map(|(key, row)| (key, &row.value))
+    }
+
     /// Returns a row for modification, and marks it as changed.
     pub fn get_mut<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<&mut T::Value>
     where

@@ -10,7 +10,10 @@ use raftdeck_cross_group::{
 use raftdeck_jobs::JobId;
 use raftdeck_shared::{
     task,
-    wire::{BulkReply, BulkRequest, RetryDependentsRequest, RetryRequest, bulk_actions_server::BulkActions},
+    wire::{
+        BulkReply, BulkRequest, CountDependentsReply, CountDependentsRequest, RetryDependentsRequest, RetryRequest,
+        bulk_actions_server::BulkActions,
+    },
 };
 use tokio::{
     sync::{mpsc, watch},
@@ -53,6 +56,17 @@ impl BulkActions for BulkService {
         let progress = request.progress.then(|| watch::channel(Counts::default()).1);
         let forwarder = self.forwarder.clone();
         Ok(self.stream(caller.clone(), progress, async move { retry_dependents(&forwarder, &caller, request).await }))
+    }
+
+    async fn count_dependents(
+        &self,
+        request: Request<CountDependentsRequest>,
+    ) -> Result<Response<CountDependentsReply>, Status> {
+        let caller = Caller::from_request(&request);
+        let CountDependentsRequest { parents, blocked } = request.into_inner();
+        let parents = Vec::from_iter(parents.into_iter().map(JobId));
+        let counted = Box::pin(dependents::count(self.forwarder.clone(), caller, &parents, blocked));
+        Ok(Response::new(CountDependentsReply { jobs: counted.await.map_err(to_status)? }))
     }
 }
 

@@ -5,8 +5,7 @@ use std::str::FromStr;
 use bytes::Bytes;
 use raftdeck_jobs::{
     Ack, Backoff, ClaimedJob, Failure, FinishedParent, Invalid, Job, JobId, JobState, Lease, LeaseRefusal, LeaseToken,
-    NewJob, Progress, Renewed, Settled,
-    limits::{PARENT_RESULTS_BYTES_MAX, RESULT_BYTES_MAX},
+    MissingResult, NewJob, Progress, Renewed, Settled,
 };
 use raftdeck_shared::{query::error_line, states, wire};
 use raftdeck_state_machine::Skipped;
@@ -93,20 +92,12 @@ pub(super) fn known_state(number: i32) -> Result<JobState, Status> {
 /// Converts a claimed job into the message that its worker receives.
 pub(super) fn claimed_to_wire(job: ClaimedJob, lease_ms: Millis) -> wire::ClaimedJob {
     let result_bytes: usize = job.parents.iter().flat_map(|parent| &parent.result).map(Bytes::len).sum();
-    let why_missing = |id: JobId| {
-        if result_bytes + RESULT_BYTES_MAX > PARENT_RESULTS_BYTES_MAX {
-            format!(
-                "the result of job {id} does not fit: the limit for all parents is {PARENT_RESULTS_BYTES_MAX} bytes"
-            )
-        } else {
-            format!("job {id} has no result, or has been deleted")
-        }
-    };
-    let parent = |FinishedParent { id, state, result, is_result_missing, absent: _ }| wire::ParentJob {
+    let parent = |FinishedParent { id, state, result, is_result_missing, is_optional, absent: _ }| wire::ParentJob {
         id: id.0,
         state: state.map_or(0, |state| state.number().into()),
         result,
-        missing_result: if is_result_missing { why_missing(id) } else { String::new() },
+        missing_result: if is_result_missing { MissingResult::of(id, result_bytes).to_string() } else { String::new() },
+        result_is_optional: is_optional,
     };
     let (schedule, scheduled_at_ms) = job.scheduled.unzip();
     wire::ClaimedJob {

@@ -51,7 +51,9 @@ impl Leader {
         if let Op::Submit(submit) = &mut proposal.op
             && submit.needs_check()
         {
-            submit.read = Some(Box::pin(readings_for(&self.forwarder, &self.group, submit)).await.map_err(to_status)?);
+            let read = Box::pin(readings_for(&self.forwarder, &self.group, submit)).await.map_err(to_status)?;
+            Box::pin(self.check_readable(submit, &read, caller)).await.map_err(to_status)?;
+            submit.read = Some(read);
         }
         self.group
             .query(|replica| replica.predict(&proposal.into_call(), cluster_time::unix_ms()))

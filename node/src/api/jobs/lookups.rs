@@ -1,20 +1,22 @@
-//! Operations that need the leader to read something before proposing them: retries, submits that name parents or a
-//! lock, and new schedules. The `raftdeck_jobs` crate interprets the results, in `leader/lookup.rs` and
+//! Operations that need the leader to read something before proposing them: retries, submits that name parents, a
+//! batch or a lock, and new schedules. The `raftdeck_jobs` crate interprets the results, in `leader/lookup.rs` and
 //! `ops/submit_checked.rs`.
 
 use std::collections::BTreeSet;
 
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::{BoxFuture, join_all, try_join_all};
 use raftdeck_cross_group::{
-    LocalGroup as _, OTHER_GROUP_TIMEOUT, PeerError, call_leader,
+    Cause, LocalGroup as _, OTHER_GROUP_TIMEOUT, PeerError, Refusal, call_leader,
     lookups::{self, LOOKUPS_MAX},
     requests::Receive,
     schedule_names,
 };
-use raftdeck_jobs::{JobId, Op, OutboxBatch, Parent, Reply, Submit};
+use raftdeck_jobs::{JobId, Op, OutboxBatch, Parent, Readings, Reply, Submit};
+use raftdeck_platform::cluster_time;
 use raftdeck_raft::GroupId;
 use raftdeck_replica::group::Applied;
 use raftdeck_shared::wire::{self, forward_request::Method};
+use tonic::Code;
 
 use super::{leader::Leader, operations::Details};
 use crate::{access::Caller, handle::Proposal, net::transport::Timeouts};
@@ -24,7 +26,7 @@ impl Leader {
     pub(super) fn needs_lookup(&self, op: &Op) -> bool {
         match op {
             Op::Retry(_) => true,
-            Op::Submit(submit) => submit.needs_check(),
+            Op::Submit(submit) => submit.needs_check() || !submit.batches().is_empty(),
             // Schedule names are unique across groups. Group 1 has no queues, so a clash takes at least three groups.
             Op::SetSchedule(_) => self.group.group_count() > 2,
             _ => false,
@@ -81,11 +83,10 @@ impl Leader {
         // Collect the unfinished parents in other groups. Those groups must tell us when the parents finish.
         let live = read.parents.states.iter().filter(|(_, parent)| **parent == Parent::Live).map(|(id, _)| *id);
         let live = Vec::from_iter(live.filter(|id| id.group() != self.group.id().0));
-        let mut submit = Submit { read: Some(read), ..submit.clone() };
-        // A user who is restricted to some queues must not obtain another queue's result by naming its job as a parent.
-        if caller.principal.queues().is_some() {
-            submit.withhold(&self.unreadable(submit.parents(), caller).await);
-        }
+        let unreadable = self.check_readable(submit, &read, caller).await?;
+        let has_readings = submit.needs_check() || !read.purged_runs.is_empty();
+        let mut submit = Submit { read: has_readings.then_some(read), ..submit.clone() };
+        submit.withhold(&unreadable);
         let applied = self.group.propose(Proposal { op: Op::Submit(submit), ..proposal.clone() }).await?;
         if !live.is_empty() && matches!(applied.reply, Reply::Submitted(Ok(_))) {
             self.watch_now(live).await;
@@ -93,24 +94,49 @@ impl Leader {
         Ok(applied)
     }
 
-    /// Returns the jobs that a queue-restricted user may not read, including any whose group does not answer.
-    async fn unreadable(&self, jobs: BTreeSet<JobId>, caller: &Caller) -> BTreeSet<JobId> {
-        let hidden = async |job: JobId| {
-            let group = if self.group.group_count() == 1 { self.group.id() } else { GroupId(job.group()) };
-            let is_readable = if group == self.group.id() {
-                let found = self.group.look_up(job).await;
-                found.is_ok_and(|found| found.job().is_some_and(|job| caller.principal.may_use(&job.queue)))
-            } else {
-                let request = wire::GetRequest { id: job.0, ..Default::default() };
-                let timeouts = Timeouts::within(self.group.scaled(OTHER_GROUP_TIMEOUT));
-                self.forwarder
-                    .read_for::<wire::GetReply>(group, caller, (Method::Get, &request), timeouts)
-                    .await
-                    .is_ok()
-            };
-            if is_readable { None } else { Some(job) }
-        };
-        join_all(Vec::from_iter(jobs.into_iter().map(hidden))).await.into_iter().flatten().collect::<BTreeSet<_>>()
+    /// Refuses a submit that would read a parent outside of the caller's queues. Returns the parents that must pass no
+    /// result to a submit that is not refused, such as a deleted parent, whose queue is unknown.
+    pub(super) async fn check_readable(
+        &self,
+        submit: &Submit,
+        read: &Readings,
+        caller: &Caller,
+    ) -> Result<BTreeSet<JobId>, PeerError> {
+        if caller.principal.queues().is_none() {
+            return Ok(BTreeSet::new());
+        }
+        let parents = submit.read_parents();
+        let are_readable =
+            try_join_all(Vec::from_iter(parents.iter().map(|job| self.is_readable(*job, caller)))).await?;
+        let unreadable = parents.into_iter().zip(are_readable).filter(|(_, is_readable)| !is_readable);
+        let unreadable = BTreeSet::from_iter(unreadable.map(|(job, _)| job));
+        // The state machine decides about a parent that does not exist.
+        let exists = |job: &&JobId| !matches!(read.parents.states.get(job), Some(Parent::Deleted | Parent::Unknown));
+        let Some(parent) = unreadable.iter().find(exists) else { return Ok(unreadable) };
+        let repeated = submit.clone();
+        if self.group.read_jobs(move |jobs, _| repeated.is_repeat(jobs, cluster_time::unix_ms())).await? {
+            return Ok(unreadable);
+        }
+        let message = format!(
+            "job {parent} is not in a queue that you may read, so its result is not available; \
+             use --wait-for (wait_only) to only wait for it"
+        );
+        Err(PeerError::new(Cause::Refused(Refusal::Denied), message))
+    }
+
+    /// Returns whether a job exists in the caller's queues. Fails if its group does not answer.
+    async fn is_readable(&self, job: JobId, caller: &Caller) -> Result<bool, PeerError> {
+        let group = if self.group.group_count() == 1 { self.group.id() } else { GroupId(job.group()) };
+        if group == self.group.id() {
+            return Ok(self.group.look_up(job).await?.job().is_some_and(|job| caller.principal.may_use(&job.queue)));
+        }
+        let request = wire::GetRequest { id: job.0, ..Default::default() };
+        let timeouts = Timeouts::within(self.group.scaled(OTHER_GROUP_TIMEOUT));
+        match self.forwarder.read_for::<wire::GetReply>(group, caller, (Method::Get, &request), timeouts).await {
+            Ok(_) => Ok(true),
+            Err(status) if status.code() == Code::NotFound => Ok(false),
+            Err(status) => Err(PeerError::not_done(format!("job {job} cannot be read now: {}", status.message()))),
+        }
     }
 
     /// Sends each parent's group a *watch*, which asks it to notify us when the parent finishes.

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use raftdeck_jobs::{
     IfExists, IfFailed, Invalid, Job, JobId, JobOption, JobState, Op, Submit, SubmitRefusal, Unique, Until,
+    batch_of_run,
 };
 use raftdeck_shared::wire;
 use raftdeck_types::{Millis, Subject};
@@ -69,10 +70,18 @@ pub(super) fn options(job: &mut wire::NewJob) -> Result<Vec<JobOption>, Status> 
         options.push(JobOption::Unique(Unique { key: key.into(), until, if_exists }));
     }
     // A dependency can name a job, a batch, or both. If it names neither, we pass it on as a dependency on job 0.
-    for wire::After { job, if_failed, batch } in std::mem::take(after) {
-        let if_failed = choice::<IfFailed>(&if_failed)?;
+    for wire::After { job, if_failed, batch, wait_only } in after.iter() {
+        let (job, wait_only) = (*job, *wait_only);
+        if job > 0 && after.iter().any(|other| other.job == job && other.wait_only != wait_only) {
+            let limit = "expected either --after or --wait-for (wait_only)".into();
+            return Err(invalid(Invalid { what: Subject::Parent, value: format!("job {job} in both forms"), limit }));
+        }
+        let if_failed = choice::<IfFailed>(if_failed)?;
         if job > 0 || batch.is_empty() {
             options.push(JobOption::After { job: JobId(job), if_failed });
+            if wait_only {
+                options.push(JobOption::WithoutResult(JobId(job)));
+            }
         }
         if !batch.is_empty() {
             options.push(JobOption::AfterBatch { batch: batch.into(), if_failed });
@@ -115,6 +124,7 @@ pub(super) fn to_wire(job: &Job) -> wire::NewJob {
                     job: parent.0,
                     if_failed: if_failed.as_str().into(),
                     batch: String::new(),
+                    wait_only: job.options.iter().any(|option| *option == JobOption::WithoutResult(*parent)),
                 });
             }
             option => add_to_wire(option, &mut copy),
@@ -136,14 +146,15 @@ pub(super) fn add_to_wire(option: &JobOption, job: &mut wire::NewJob) {
             job.unique = Some(wire::Unique { key, until, period_ms, if_exists });
         }
         JobOption::AfterBatch { batch, if_failed } => {
-            job.after.push(wire::After { job: 0, if_failed: if_failed.as_str().into(), batch: batch.to_string() });
+            let batch = batch_of_run(batch).into();
+            job.after.push(wire::After { batch, if_failed: if_failed.as_str().into(), ..Default::default() });
         }
         JobOption::Event(event) => job.events.push(event.to_string()),
         JobOption::Key(key) => job.key = key.to_string(),
         JobOption::Weight { weight, .. } => job.weight = Some(*weight),
         JobOption::Expires { after_ms } => job.expires_ms = Some(after_ms.0),
         JobOption::Needs(label) => job.needs.push(label.to_string()),
-        JobOption::Batch(batch) => job.batch = batch.to_string(),
+        JobOption::Batch(batch) => job.batch = batch_of_run(batch).into(),
         JobOption::Suspended => job.suspended = true,
         JobOption::UnknownHandler => job.allow_unknown_handler = true,
         // A schedule cannot have these.
@@ -155,6 +166,8 @@ pub(super) fn add_to_wire(option: &JobOption, job: &mut wire::NewJob) {
         | JobOption::Scheduled { .. }
         | JobOption::FixedTime
         | JobOption::Moved(_)
+        | JobOption::Forced
+        | JobOption::AwaitedBy(_)
         | JobOption::WithoutResult(_)
         | JobOption::Owner(_)
         | JobOption::Notes(_)
@@ -184,6 +197,7 @@ pub(super) fn refused(refusal: &SubmitRefusal) -> Status {
         SubmitRefusal::ParentFailed { .. } | SubmitRefusal::ParentForgotten { .. } | SubmitRefusal::Fenced { .. } => {
             Status::out_of_range(text)
         }
+        SubmitRefusal::ResultsTooLarge(_) => Status::invalid_argument(text),
         SubmitRefusal::Outdated { .. } => Status::aborted(text),
         SubmitRefusal::QueueFull { .. } | SubmitRefusal::BeyondShare(_) => Status::resource_exhausted(text),
     }

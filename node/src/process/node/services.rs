@@ -14,7 +14,7 @@ use tracing::{info, warn};
 use super::{parts::Node, storage, unwrap_joined};
 use crate::{
     access::{Gate, own_user},
-    api::{self, GroupParts, etcd},
+    api::{self, GroupParts, StateDb, etcd},
     context::{GroupContext, NodeContext},
     handle::Handle,
     net::{
@@ -60,7 +60,7 @@ pub(super) fn start(
     let loopback_name = ports.loopback_name(&node.entry);
     let source =
         Source { groups: groups.iter().map(|group| Arc::clone(&group.context)).collect(), tls: node.tls.clone() };
-    start_background_tasks(node, &source);
+    start_background_tasks(node, &source, groups.iter().map(|group| group.state_db.clone()).collect());
 
     let peers = serve_peers(node, ports.peer);
     if let Some(listener) = ports.metrics {
@@ -88,7 +88,7 @@ pub(super) fn start(
 }
 
 /// Spawns tasks that run until the node exits. Nothing waits for them.
-fn start_background_tasks(node: &Node, source: &Source) {
+fn start_background_tasks(node: &Node, source: &Source, state_dbs: Vec<StateDb>) {
     let (context, groups) = (&node.context, &source.groups);
     let states = context.handles.iter().map(Handle::replica_state).collect();
     task::spawn(storage::advance_generations(node.directory.clone(), context.storage_id.clone(), states));
@@ -99,7 +99,7 @@ fn start_background_tasks(node: &Node, source: &Source) {
     task::spawn(config::follow(Arc::clone(&groups[0])));
     task::spawn(peer_backups::follow(Arc::clone(context)));
     task::spawn(sampler::run(groups.to_vec()));
-    task::spawn(problems::watch(source.clone(), node.data.clone()));
+    task::spawn(problems::watch(source.clone(), state_dbs, node.data.clone()));
     if let Some(tls) = node.tls.clone() {
         task::spawn(tls.watch());
     }

@@ -11,6 +11,8 @@ use crate::JobState;
 pub struct JobFields<'a> {
     pub id: u64,
     pub state: JobState,
+    /// See [`States`](super::States).
+    pub has_failed: bool,
     pub queue: &'a str,
     pub handler: &'a str,
     pub batch: &'a str,
@@ -35,7 +37,7 @@ impl Query {
     #[must_use]
     pub fn may_match(&self, state: JobState, queue: &str, handler: &str) -> bool {
         self.terms.iter().all(|term| match &term.test {
-            Test::State(states) => states.contains(&state) != term.is_negated,
+            Test::State(states) => states.may_be(!term.is_negated, state),
             Test::Name(NameField::Queue, patterns) => any_matches(patterns, queue) != term.is_negated,
             Test::Name(NameField::Handler, patterns) => any_matches(patterns, handler) != term.is_negated,
             _ => true,
@@ -91,7 +93,7 @@ impl Term {
     fn holds(&self, job: &JobFields<'_>, payload_forms: &[String], now_ms: u64) -> bool {
         let payload_contains = |text: &str| payload_forms.iter().any(|form| form.contains(text));
         let holds = match &self.test {
-            Test::State(states) => states.contains(&job.state),
+            Test::State(states) => states.selects(job.state, job.has_failed),
             Test::Name(field, patterns) => match field {
                 NameField::Queue => any_matches(patterns, job.queue),
                 NameField::Handler => any_matches(patterns, job.handler),

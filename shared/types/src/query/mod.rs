@@ -5,6 +5,7 @@ mod error_pattern;
 mod json_escapes;
 mod matching;
 mod mentions;
+mod states;
 mod syntax;
 #[cfg(test)]
 mod tests;
@@ -15,7 +16,8 @@ pub use self::{
     error_pattern::{error_line, error_pattern},
     matching::JobFields,
     mentions::{Mention, NameKind},
-    syntax::{QueryError, states_named},
+    states::States,
+    syntax::QueryError,
 };
 use crate::{JobState, duration::millis};
 
@@ -36,8 +38,7 @@ struct Term {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Test {
-    /// The job is in one of these states.
-    State(Vec<JobState>),
+    State(States),
     /// The name field matches one of these patterns.
     Name(NameField, Vec<Pattern>),
     /// The text field contains this string, which is lower case and not empty.
@@ -131,7 +132,13 @@ impl Query {
     /// The job is in one of these states.
     #[must_use]
     pub fn in_states(self, states: &[JobState]) -> Query {
-        if states.is_empty() { self } else { self.with_test(Test::State(states.to_vec())) }
+        self.among(States::of(states))
+    }
+
+    /// The job is one that this set selects.
+    #[must_use]
+    pub fn among(self, states: States) -> Query {
+        if states == States::default() { self } else { self.with_test(Test::State(states)) }
     }
 
     /// The job is in one of these queues.
@@ -241,7 +248,7 @@ impl Query {
     #[must_use]
     pub fn states(&self) -> Vec<JobState> {
         let allows = |term: &Term, state: &JobState| match &term.test {
-            Test::State(states) => states.contains(state) != term.is_negated,
+            Test::State(states) => states.may_be(!term.is_negated, *state),
             _ => true,
         };
         JobState::ALL.into_iter().filter(|state| self.terms.iter().all(|term| allows(term, state))).collect()
@@ -253,11 +260,11 @@ impl Query {
         self.terms.iter().any(|term| matches!(term.test, Test::State(_)) && !term.is_negated)
     }
 
-    /// Returns the query without its conditions on the state.
+    /// Returns the query without the conditions that only test the state.
     #[doc(hidden)]
     #[must_use]
     pub fn in_any_state(mut self) -> Query {
-        self.terms.retain(|term| !matches!(term.test, Test::State(_)));
+        self.terms.retain(|term| !matches!(&term.test, Test::State(states) if states.plain().is_some()));
         self
     }
 

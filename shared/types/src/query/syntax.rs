@@ -5,7 +5,10 @@ use std::{
     str::FromStr,
 };
 
-use super::{Comparison, NameField, NumberField, Pattern, Query, Term, Test, TextField, matching::folded};
+use super::{
+    Comparison, NameField, NumberField, Pattern, Query, States, Term, Test, TextField, matching::folded,
+    states::STATE_WORDS,
+};
 use crate::{
     JobState, Subject, check_queue_name, duration,
     validation::{self, Invalid},
@@ -63,9 +66,6 @@ const OPERATORS: [(&str, Comparison); 6] = [
     (">", Comparison::Greater),
 ];
 
-/// Words that select states, in addition to the states' own names.
-const STATE_WORDS: [&str; 4] = ["waiting", "failed", "unfinished", "finished"];
-
 /// Why a query could not be parsed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -83,27 +83,6 @@ pub enum QueryError {
     Malformed { condition: String, expected: String },
     #[error("{condition} is not a filter: {invalid}")]
     ImpossibleName { condition: String, invalid: Invalid },
-}
-
-/// Returns the states that a word selects. The word can be the name of a state, `waiting`, `failed`, `unfinished` or
-/// `finished`, or an unambiguous prefix of one of these.
-///
-/// # Errors
-/// If the word is unknown or ambiguous.
-pub fn states_named(word: &str) -> Result<Vec<JobState>, QueryError> {
-    let lower = word.to_ascii_lowercase();
-    let names = JobState::ALL.map(JobState::as_str).into_iter().chain(STATE_WORDS);
-    let [name] = Vec::from_iter(names.filter(|name| name.starts_with(&lower)))[..] else {
-        return Err(QueryError::UnknownState(excerpt(word)));
-    };
-    let is_selected = |state: &JobState| match name {
-        "waiting" => *state == JobState::Available,
-        "failed" => *state == JobState::Discarded,
-        "unfinished" => !state.is_final(),
-        "finished" => state.is_final(),
-        _ => state.as_str() == name,
-    };
-    Ok(JobState::ALL.into_iter().filter(is_selected).collect())
 }
 
 impl FromStr for Query {
@@ -186,8 +165,7 @@ fn parse_term(word: &str) -> Result<Term, QueryError> {
         }
         _ if comparison != Comparison::Equal => return Err(malformed(&format!("{name}:VALUE"))),
         Field::State => {
-            let named = values.into_iter().map(|value| states_named(&text_of(value)?));
-            Test::State(named.collect::<Result<Vec<_>, _>>()?.concat())
+            Test::State(values.into_iter().map(|value| text_of(value)?.parse::<States>()).collect::<Result<_, _>>()?)
         }
         Field::Name(field) => {
             if values.iter().skip(1).any(|value| is_condition(value)) {
@@ -277,7 +255,7 @@ fn unquote(value: &str) -> Option<String> {
 }
 
 /// Shortens `text` and replaces its control characters, so that it can be quoted in a one-line error.
-fn excerpt(text: &str) -> String {
+pub(super) fn excerpt(text: &str) -> String {
     text.chars().take(QUOTED_CHARS).map(|c| if c.is_control() { ' ' } else { c }).collect()
 }
 
@@ -300,13 +278,7 @@ impl fmt::Display for Term {
             f.write_char('!')?;
         }
         match &self.test {
-            Test::State(states) => {
-                let is_named = |word: &&str| states_named(word).as_ref() == Ok(states);
-                match ["unfinished", "finished"].into_iter().find(is_named) {
-                    Some(word) => write!(f, "state:{word}"),
-                    None => write!(f, "state:{}", Vec::from_iter(states.iter().map(|state| state.as_str())).join(",")),
-                }
-            }
+            Test::State(states) => write!(f, "state:{states}"),
             Test::Name(field, patterns) => {
                 let written = patterns.iter().map(|pattern| match pattern {
                     Pattern::Exact(name) => quote(name),

@@ -5,6 +5,7 @@ use super::*;
 const JOB: JobFields<'_> = JobFields {
     id: 17,
     state: JobState::Discarded,
+    has_failed: true,
     queue: "mail.eu",
     handler: "send",
     batch: "",
@@ -171,4 +172,23 @@ fn heldby_takes_a_whole_name_and_worker_a_part_of_one() {
     }
     assert!("!heldby:$UNSET".parse::<Query>().is_err());
     assert!("queue:a,heldby:b".parse::<Query>().is_err());
+}
+
+#[test]
+fn failed_selects_discarded_jobs_and_those_that_a_failure_has_cancelled() {
+    let jobs = [(JobState::Discarded, true), (JobState::Cancelled, true), (JobState::Cancelled, false)];
+    for (text, expected) in [
+        ("state:failed", [true, true, false]),
+        ("!state:failed", [false, false, true]),
+        ("state:cancelled state:failed", [false, true, false]),
+        ("state:cancelled,failed", [true, true, true]),
+        ("state:discarded", [true, false, false]),
+    ] {
+        let query: Query = text.parse().unwrap();
+        assert_eq!(query.to_string(), text);
+        for ((state, has_failed), expected) in jobs.into_iter().zip(expected) {
+            assert_eq!(query.matches_fields(&JobFields { state, has_failed, ..JOB }, 0), expected, "{text}: {state}");
+            assert!(!expected || (query.states().contains(&state) && query.may_match(state, "q", "h")), "{text}");
+        }
+    }
 }

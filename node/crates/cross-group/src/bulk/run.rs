@@ -224,7 +224,7 @@ impl<H: Host> BulkRun<H> {
 
     /// Retries a batch of jobs, and remembers those that are held back. Returns the number of jobs retried.
     async fn retry(&mut self, group: GroupId, selection: Selection) -> Result<u64, PeerError> {
-        let Retried { retried, refused } = self.request_retry(group, selection.clone()).await?;
+        let Retried { retried, refused, .. } = self.request_retry(group, selection.clone()).await?;
         let singles = refused.keys().map(|id| (*id, Selection { jobs: vec![*id], ..selection }));
         self.held_back.entry(group).or_default().extend(singles);
         Ok(retried.len() as u64)
@@ -237,6 +237,7 @@ impl<H: Host> BulkRun<H> {
         let started = host.now();
         let outcome = self.steps.call_leader(group, &RetrySelected { selection, force: self.request.force }).await?;
         self.next_retry = started + Duration::from_secs(outcome.retried.len() as u64) / self.rate();
+        self.reply.expired += outcome.expired.len() as u64;
         if self.request.dependents {
             self.retried.extend(&outcome.retried);
         }

@@ -6,7 +6,7 @@ use futures_util::future::try_join_all;
 use raftdeck_jobs::{BulkStep, HistoryKind, Job, JobId, JobState, Op, Reply, RetryRefusal, Selection};
 use raftdeck_replica::{group::Replica, scheduler::Proposal};
 use raftdeck_shared::client::BulkAction;
-use raftdeck_state_machine::Skipped;
+use raftdeck_state_machine::{Feature, Skipped};
 use raftdeck_types::LogTime;
 use serde::{Deserialize, Serialize};
 
@@ -95,6 +95,9 @@ pub struct Retried {
     pub(crate) retried: Vec<JobId>,
     /// The jobs that could not be retried because of a parent or a unique key, with the reasons.
     pub(crate) refused: BTreeMap<JobId, String>,
+    /// The jobs that were left alone because they have expired.
+    #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "raftdeck_state_machine::default_if_absent")]
+    pub(crate) expired: Vec<JobId>,
 }
 
 /// Collects one batch of jobs during a search. See [`Select`] for the fields that it shares.
@@ -195,6 +198,7 @@ enum RetryResult {
     Done,
     /// The job has changed since it was selected.
     Skipped,
+    Expired,
     Refused(RetryRefusal),
 }
 
@@ -218,13 +222,14 @@ impl PeerRequest for RetrySelected {
     ) -> Result<Self::Reply, PeerError> {
         let RetrySelected { selection, force } = self;
         group.read_barrier(selection.read.index).await?;
-        let retries =
-            Vec::from_iter(selection.jobs.iter().map(|id| retry_one(host, group, *id, selection.read.index, force)));
+        let retry = |id: &JobId| retry_one(host, group, *id, selection.read.index, force);
+        let retries = Vec::from_iter(selection.jobs.iter().map(retry));
         let mut outcome = Retried::default();
         for (id, result) in selection.jobs.iter().zip(try_join_all(retries).await?) {
             match result {
                 RetryResult::Done => outcome.retried.push(*id),
                 RetryResult::Skipped => {}
+                RetryResult::Expired => outcome.expired.push(*id),
                 RetryResult::Refused(refusal) => {
                     outcome.refused.insert(*id, refusal.to_string());
                 }
@@ -251,6 +256,15 @@ async fn retry_one<H: Host>(
             let was_retried =
                 job.history.iter().any(|event| event.index > selected_at && event.what == HistoryKind::Retried);
             return Ok(if was_retried { RetryResult::Done } else { RetryResult::Skipped });
+        }
+        // Only a node that reads the newest format understands the reply about an expired job.
+        if !force
+            && job
+                .expires_at_ms()
+                .is_some_and(|at_ms| at_ms <= host.unix_ms().max(job.end.finished_at_ms.unwrap_or_default()))
+            && group.read_machine(|machine| machine.format().has(Feature::RequiredInputs)).await?
+        {
+            return Ok(RetryResult::Expired);
         }
         let retry = build_retry(host, group, &lookup, force, true).await?;
         return Ok(match group.propose(Proposal::of(Op::Retry(retry))).await?.reply {

@@ -395,3 +395,16 @@ fn a_monitored_cluster_needs_a_first_backup() {
     let after = |hours: u64| of_node(&NodeSample { monitored_ms: Millis(hours * 3_600_000), ..NodeSample::default() });
     assert_eq!([25, 26].map(after), [vec![], vec![Kind::BackupOverdue]]);
 }
+
+#[test]
+fn a_purge_is_only_advised_if_failed_jobs_take_the_space() {
+    let space = DiskSpace { free_bytes: 150, limit_bytes: 200 };
+    for (failed_bytes, data_bytes, is_advised) in
+        [(900, 1_000, true), (100, 1_000, false), (9, 10, false), (0, 0, false)]
+    {
+        let mut problem = Kind::LowDisk.problem(1, "low");
+        raftdeck_diagnosis::node::blame_failed_jobs(&mut problem, failed_bytes, data_bytes, space);
+        let remedy = raftdeck_diagnosis::Remedy::of(&problem, "n1").to_string();
+        assert_eq!(remedy.contains("purge"), is_advised, "{failed_bytes} of {data_bytes}: {remedy}");
+    }
+}

@@ -128,22 +128,23 @@ async fn an_output_of_the_largest_size_is_whole() {
 }
 
 #[tokio::test]
-async fn a_program_that_would_miss_a_result_starts_only_after_a_retry() {
-    let mut cluster = Fixture::start([("it", command(&["echo", "ran"]))], settings(1, 10_000)).await;
-    let parent = wire::ParentJob { id: 7, missing_result: "job 7 has no result".into(), ..Default::default() };
-    let refusal = vec![wire::Step { name: "raftdeck-not-started".into(), value: "1".into() }];
-    let second_attempt = |job: &mut wire::ClaimedJob, steps: &[wire::Step], lost_attempts| {
-        (job.attempt, job.parents, job.steps, job.lost_attempts) =
-            (2, vec![parent.clone()], steps.into(), lost_attempts);
-    };
-    // The first attempt has failed for another reason, or its refusal was lost.
-    for (steps, lost_attempts) in [(&[][..], 0), (&refusal, 1)] {
-        cluster.give("it", b"", |job| second_attempt(job, steps, lost_attempts));
-        let refused = failure(cluster.settled().await);
-        assert!(refused.non_retryable && refused.error.starts_with("not started: job 7 has no result"), "{refused:?}");
-    }
-    cluster.give("it", b"", |job| second_attempt(job, &refusal, 0));
-    assert_eq!(result(cluster.settled().await), "ran\n");
+async fn a_program_starts_without_a_result_only_if_that_is_optional_and_then_learns_why() {
+    let mut cluster = Fixture::start([("it", shell("echo \"$MISSING_RESULTS\""))], settings(1, 10_000)).await;
+    let [completed, discarded] = [wire::JobState::Completed, wire::JobState::Discarded].map(i32::from);
+    let missing_result = "job 7 has no result".into();
+    let needed = wire::ParentJob { id: 7, state: completed, missing_result, ..Default::default() };
+    cluster.give("it", b"", |job| job.parents = vec![needed.clone()]);
+    let refused = failure(cluster.settled().await);
+    assert!(refused.non_retryable && refused.error.starts_with("not started: job 7 has no result"), "{refused:?}");
+
+    let optional = wire::ParentJob { result_is_optional: true, ..Default::default() };
+    let parents = vec![
+        wire::ParentJob { result_is_optional: true, ..needed },
+        wire::ParentJob { id: 8, state: discarded, ..optional.clone() },
+        wire::ParentJob { id: 9, state: completed, ..optional },
+    ];
+    cluster.give("it", b"", |job| job.parents = parents);
+    assert_eq!(result(cluster.settled().await), "job 7 has no result\njob 8 is discarded\n");
 }
 
 #[tokio::test]

@@ -2,7 +2,7 @@
 
 use raftdeck_types::query::JobFields;
 
-use super::{HistoryKind, Job};
+use super::{HistoryKind, Job, ending::Ending};
 
 impl Job {
     /// Returns the fields that a query can match on. Missing text fields are empty.
@@ -11,9 +11,10 @@ impl Job {
         JobFields {
             id: self.id.0,
             state: self.state,
+            has_failed: self.ending() == Some(Ending::Failed),
             queue: &self.queue,
             handler: &self.handler,
-            batch: self.options.batch().map_or("", |batch| batch),
+            batch: self.options.batch().unwrap_or_default(),
             key: self.options.key().map_or("", |key| key),
             unique: self.options.unique().map_or("", |unique| &unique.key),
             schedule: self.options.scheduled().map_or("", |(schedule, _)| schedule),

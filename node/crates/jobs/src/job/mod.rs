@@ -5,6 +5,7 @@ pub(crate) mod end;
 pub(crate) mod ending;
 pub(crate) mod event;
 mod footprint;
+pub(crate) mod inputs;
 mod matching;
 pub(crate) mod new_job;
 pub(crate) mod notes;
@@ -94,10 +95,9 @@ pub(crate) mod as_bytes {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ActiveLease {
     pub token: LeaseToken,
-    /// When the lease expires unless a heartbeat extends it. In steady time, see
-    /// [`Jobs::with_log_times`](crate::state::Jobs::with_log_times).
+    /// When the lease expires unless a heartbeat extends it.
     pub deadline_ms: SteadyTime,
-    /// When the attempt times out, regardless of heartbeats. In steady time.
+    /// When the attempt times out, regardless of heartbeats.
     pub timeout_at_ms: Option<SteadyTime>,
     pub claimed_at_ms: LogTime,
     pub worker: Name,
@@ -168,6 +168,8 @@ pub enum DiscardReason {
     NonRetryable,
     /// The job did not start in time.
     Expired,
+    /// The job would not get the result of a parent that it reads.
+    LacksResult,
 }
 
 impl DiscardReason {
@@ -176,6 +178,7 @@ impl DiscardReason {
             Self::Exhausted => "exhausted",
             Self::NonRetryable => "non_retryable",
             Self::Expired => "expired",
+            Self::LacksResult => "lacks_result",
         }
     }
 }
@@ -201,7 +204,9 @@ impl Job {
     /// Returns why a job was discarded. Call this right after the discard, since it reads the last event's note.
     pub(crate) fn discard_reason(&self) -> DiscardReason {
         let is_noted = |reason: &DiscardReason| self.history.last().is_some_and(|last| last.note == reason.as_str());
-        let noted = [DiscardReason::NonRetryable, DiscardReason::Expired].into_iter().find(is_noted);
+        let noted = [DiscardReason::NonRetryable, DiscardReason::Expired, DiscardReason::LacksResult]
+            .into_iter()
+            .find(is_noted);
         noted.unwrap_or(DiscardReason::Exhausted)
     }
 

@@ -14,6 +14,7 @@ use super::{notes::Notes, time_rewind::Moved, unique::Unique};
 use crate::{
     choice::choice,
     limits::{DELAY_MS_MAX, KEY_BYTES_MAX, LABELS_MAX, NAME_BYTES_MAX, OPTIONS_MAX, WEIGHT_MAX},
+    state::batch_runs::batch_of_run,
 };
 
 /// A job option. Add new options at the end, because the log encodes them by position.
@@ -74,7 +75,7 @@ pub enum JobOption {
     },
     /// Only in a request: the leader accepts the job even if it does not know the handler.
     UnknownHandler,
-    /// Set by the leader if the submitter may not read this parent. The job then does not receive the parent's result.
+    /// The job only waits for this parent, and does not receive its result.
     WithoutResult(JobId),
     /// Only in a record: the user to whom the job is charged, see `state/ledger.rs`.
     Owner(Name),
@@ -88,6 +89,10 @@ pub enum JobOption {
     FixedTime,
     /// Only in a record, until the job starts: its times were moved because log time went back, see `job/time_rewind.rs`.
     Moved(Box<Moved>),
+    /// Only in a record: a person has forced the last retry, so the job starts even if a parent's result is missing.
+    Forced,
+    /// Only in a record: this job of another group was waiting when the job failed, see `state/failed_inputs.rs`.
+    AwaitedBy(JobId),
 }
 
 choice! {
@@ -212,6 +217,8 @@ impl JobOption {
             | Self::RetryOf(_)
             | Self::FixedTime
             | Self::Moved(_)
+            | Self::Forced
+            | Self::AwaitedBy(_)
             | Self::Progress(_) => None,
         }
     }
@@ -256,6 +263,8 @@ pub(crate) fn validate(options: &[JobOption]) -> Result<(), Invalid> {
         | JobOption::RetryOf(_)
         | JobOption::FixedTime
         | JobOption::Moved(_)
+        | JobOption::Forced
+        | JobOption::AwaitedBy(_)
         | JobOption::UnknownHandler => Ok(()),
     })
 }
@@ -282,7 +291,12 @@ impl JobOptions {
         self.iter().find_map(|option| if let JobOption::Key(key) = option { Some(key) } else { None })
     }
 
-    pub fn batch(&self) -> Option<&Name> {
+    /// Returns the name of the job's batch, as the submitter gave it.
+    pub fn batch(&self) -> Option<&str> {
+        self.batch_run().map(|run| batch_of_run(run))
+    }
+
+    pub(crate) fn batch_run(&self) -> Option<&Name> {
         self.iter().find_map(|option| if let JobOption::Batch(batch) = option { Some(batch) } else { None })
     }
 
@@ -340,6 +354,10 @@ impl JobOptions {
         }
     }
 
+    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut JobOption> {
+        self.0.iter_mut().flat_map(|options| options.iter_mut())
+    }
+
     /// Replaces each option that waits for a condition by `met(option)`, or removes it if that is `None`.
     pub(super) fn meet(&mut self, condition: &Condition, queue: &str, met: impl Fn(&JobOption) -> Option<JobOption>) {
         let Some(options) = &mut self.0 else { return };
@@ -375,7 +393,7 @@ impl JobOptions {
     }
 
     pub(super) fn extend_expiry(&mut self, by_ms: Millis) {
-        for option in self.0.iter_mut().flat_map(|options| options.iter_mut()) {
+        for option in self.iter_mut() {
             if let JobOption::Expires { after_ms } = option {
                 *after_ms = *after_ms + by_ms;
             }
@@ -383,7 +401,7 @@ impl JobOptions {
     }
 
     pub(super) fn log_mut(&mut self) -> &mut [String] {
-        for option in self.0.iter_mut().flat_map(|options| options.iter_mut()) {
+        for option in self.iter_mut() {
             if let JobOption::Progress(progress) = option {
                 return &mut progress.log;
             }
@@ -419,7 +437,10 @@ impl Condition {
 
 impl fmt::Display for Condition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.key())
+        match self {
+            Self::Batch(run) => f.write_str(&Self::Batch(batch_of_run(run).into()).key()),
+            Self::Finished(_) | Self::Event(_) => f.write_str(&self.key()),
+        }
     }
 }
 

@@ -4,12 +4,13 @@
 //! state and the lease token.
 
 use raftdeck_state_machine::{At, Feature, LogFormat};
-use raftdeck_types::{JobId, JobState, LeaseToken, LogTime, Millis, SteadyTime};
+use raftdeck_types::{JobId, JobState, LeaseToken, LogTime, Millis, SteadyTime, not_started};
 
 use super::{
     ActiveLease, DiscardReason, HistoryEvent, HistoryKind, Job, backoff,
     end::{Failure, Outcome, Settlement, ack_digest},
     ending::UNKNOWN_PARENT,
+    inputs::MissingResult,
     new_job::NewJob,
     options::IfFailed,
     options::{Condition, JobOption, JobOptions},
@@ -73,7 +74,7 @@ impl Job {
             let Some(state) = state else {
                 return self.note(at, HistoryKind::Cancelled, &format!("{UNKNOWN_PARENT} {}", condition.key()));
             };
-            self.note(at, HistoryKind::Cancelled, &format!("{} is {state}", condition.key()));
+            self.note(at, HistoryKind::Cancelled, &format!("{condition} is {state}"));
             if format.has(Feature::CancelCauses) {
                 self.options.set(JobOption::CancelledBy(condition.clone()));
             }
@@ -84,7 +85,7 @@ impl Job {
         self.options.meet(condition, &self.queue, |option| if keeps_record { option.met(state) } else { None });
         if self.conditions().next().is_none() {
             self.enqueue(self.run_at_ms, at);
-            self.note(at, HistoryKind::Unblocked, &condition.key());
+            self.note(at, HistoryKind::Unblocked, &condition.to_string());
         }
     }
 
@@ -188,6 +189,13 @@ impl Job {
             worker: worker.into(),
         }));
         self.note(at, HistoryKind::Claimed, worker);
+    }
+
+    /// available -> discarded
+    pub(crate) fn discard_for(&mut self, missing: MissingResult, at: At) {
+        self.state = JobState::Discarded;
+        self.set_error(Some(not_started(self.id.0, missing)));
+        self.note(at, HistoryKind::Discarded, DiscardReason::LacksResult.as_str());
     }
 
     /// running -> running

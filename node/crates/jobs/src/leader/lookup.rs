@@ -159,6 +159,15 @@ impl Lookup {
         }
     }
 
+    /// Like [`Lookup::retry`], for a retry that is forced. Only an operation with a record can say so, which matters for
+    /// a live job if it has parents.
+    pub fn forced_retry(&self) -> Retry {
+        match self.job().filter(|job| !job.state.is_final() && job.options.parents().next().is_some()) {
+            Some(job) => Requeue { job: Box::new(job.clone()), read: self.read }.into(),
+            None => self.retry(),
+        }
+    }
+
     /// Returns the result, if the job has completed with one and was not deleted.
     pub(super) fn result(&self) -> Option<&Bytes> {
         if self.parent() != Parent::Finished(JobState::Completed) {

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use raftdeck_state_machine::{At, digest};
+use raftdeck_state_machine::{At, Feature, digest};
 use raftdeck_types::{
     JobId, LeaseToken, LogTime, Millis, Name, Progress, Subject, queue_name,
     validation::{Invalid, at_least_one, at_most, between, lease, name},
@@ -18,10 +18,14 @@ use crate::{
     job::{
         Job,
         event::{JobEvent, JobSpan},
+        inputs::MissingResult,
         payload::Payload,
     },
     limits::{CLAIM_JOBS_MAX, NAMES_MAX},
-    state::{Jobs, results::FinishedParent},
+    state::{
+        Jobs,
+        results::{FinishedParent, KeptResult},
+    },
 };
 
 /// A wildcard that claims the jobs of every handler. It is not a valid handler name.
@@ -159,8 +163,9 @@ impl Jobs {
     fn claim(&mut self, claim: &Claim, at: At) -> Vec<ClaimedJob> {
         let mut claimed = Vec::new();
         let mut bytes = 0;
+        let mut discarded = 0;
         let rotation = claim.round_robin.then(|| self.rotation_key(claim));
-        loop {
+        'choosing: while discarded < self.extra_moves() {
             let jobs_left = claim.max_jobs as usize - claimed.len();
             let (ids, fills_label) = match rotation {
                 Some(rotation) => self
@@ -173,6 +178,11 @@ impl Jobs {
                     // A tick is overdue, e.g. after an outage. That tick will discard any other expired jobs.
                     self.change(id, at, |job| job.come_due(at));
                     return claimed;
+                }
+                if let Some(missing) = self.missing_result(&job) {
+                    self.change(id, at, |job| job.discard_for(missing, at));
+                    discarded += 1;
+                    continue 'choosing;
                 }
                 // Add up what the reply carries for this job: its payload, its finished steps and its parents' results.
                 bytes += job.payload_bytes() + job.options.progress().map_or(0, Progress::step_bytes);
@@ -193,6 +203,15 @@ impl Jobs {
                 return claimed;
             }
         }
+        claimed
+    }
+
+    /// Returns a result that a job needs, but would not get.
+    fn missing_result(&self, job: &Job) -> Option<MissingResult> {
+        if job.options.is_empty() || !self.format.has(Feature::RequiredInputs) {
+            return None;
+        }
+        job.options.missing_result(|parent| self.results.get(parent).map(KeptResult::len))
     }
 
     /// Returns the key of the claim's round-robin position. Claims with the same queues, handlers and labels share it.

@@ -49,7 +49,10 @@ impl JobOp for DeliverResults {
 
     fn apply(&self, jobs: &mut Jobs, at: At, events: &mut Vec<JobEvent>) {
         self.0.apply(jobs, at, events);
-        self.1.iter().for_each(|(parent, result)| jobs.keep_result(*parent, result));
+        for (parent, result) in &self.1 {
+            jobs.keep_result(*parent, result);
+            jobs.offer_result(*parent, Some(result));
+        }
     }
 }
 

@@ -382,10 +382,10 @@ impl Operation for Op {
             Self::Submit(_)
             | Self::SetSchedule(_)
             | Self::RunSchedule(_)
-            | Self::ChangeSchedule(ChangeSchedule { change: ScheduleChange::Backfill { .. }, .. })
-            | Self::Retry(Retry { record: Some(_), .. }) => 100,
-            // Stop claims at half of the reserve. The rest is for the results of jobs that are already running.
-            Self::Claim(_) => 50,
+            | Self::ChangeSchedule(ChangeSchedule { change: ScheduleChange::Backfill { .. }, .. }) => 100,
+            // Stored work may start down to half of the reserve, since finishing it frees space. The rest is for the
+            // results of jobs that are already running.
+            Self::Claim(_) | Self::Retry(Retry { record: Some(_), .. }) => 50,
             _ => 0,
         }
     }

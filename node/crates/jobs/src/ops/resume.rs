@@ -4,7 +4,8 @@
 //! outcome would cancel the job, we refuse the retry. Otherwise the job would wait for a parent that may never be
 //! retried.
 
-use raftdeck_state_machine::At;
+use bytes::Bytes;
+use raftdeck_state_machine::{At, Feature};
 use raftdeck_types::JobState;
 use serde::{Deserialize, Serialize};
 
@@ -12,15 +13,18 @@ use super::{Requeue, RetryOutcome, RetryRefusal};
 use crate::{
     job::{
         Job,
-        options::{Condition, IfFailed, JobOption, Parent},
+        options::{Condition, IfFailed, JobOption, JobOptions, Parent},
     },
-    state::{Jobs, results::Parents},
+    state::{
+        Jobs,
+        results::{KeptResult, Parents},
+    },
 };
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Resume {
     pub parents: Parents,
-    /// Ignore the job's dependencies, and run it even if another job holds its unique key.
+    /// Ignore the job's dependencies and missing results, and run it even if another job holds its unique key.
     pub force: bool,
 }
 
@@ -37,7 +41,12 @@ impl Jobs {
         match self.live.get(&id).map(|job| job.state) {
             // Another retry got there first. Don't override the conditions that the job now waits for.
             Some(JobState::Blocked) if !force => return Ok(RetryOutcome::Blocked),
-            Some(_) => return self.retry(id, at),
+            Some(state) => {
+                if *force && state != JobState::Running && self.format.has(Feature::RequiredInputs) {
+                    self.change(id, at, |job| job.options.set(JobOption::Forced));
+                }
+                return self.retry(id, at);
+            }
             None if !self.was_submitted(id) => return self.retry(id, at),
             None => self.check_requeueable(record, requeue.read)?,
         }
@@ -51,11 +60,23 @@ impl Jobs {
         // Re-evaluate each dependency. With `force`, drop those that would block or refuse the job.
         let mut options = Vec::new();
         let mut overrode = false;
-        for option in record.options.iter() {
+        for option in record.options.iter().filter(|option| **option != JobOption::Forced) {
             match self.reevaluate(record, option, parents) {
                 Ok(option) if !force || !option.is_condition() => options.push(option),
                 Err(refusal) if !force || matches!(refusal, RetryRefusal::Outdated { .. }) => return Err(refusal),
                 _ => overrode = true,
+            }
+        }
+        if self.format.has(Feature::RequiredInputs) {
+            let size_of =
+                |parent| parents.results.get(&parent).map(Bytes::len).or(self.results.get(parent).map(KeptResult::len));
+            let missing = JobOptions::new(options.clone()).missing_result(size_of);
+            if let Some(missing) = missing.filter(|_| !force) {
+                return Err(RetryRefusal::LacksResult { job: id, missing });
+            }
+            overrode |= missing.is_some();
+            if *force && record.options.parents().next().is_some() {
+                options.push(JobOption::Forced);
             }
         }
         let state = self.make_live(record, options, at);
@@ -77,6 +98,12 @@ impl Jobs {
         let Some((condition, if_failed)) = unmet.condition(&record.queue) else { return Ok(unmet) };
         let (parent, refusal) = match &condition {
             Condition::Event(_) => return Ok(unmet),
+            // The job has seen its batch complete. The jobs that have had that name since are of no concern to it.
+            Condition::Batch(_)
+                if *option != unmet && if_failed == IfFailed::Cancel && self.format.has(Feature::BatchRuns) =>
+            {
+                return Ok(option.clone());
+            }
             // A signal from an earlier outcome is still pending, and would wrongly reach this job too.
             _ if self.blocked.is_signalled(&condition) => return Err(RetryRefusal::Outdated { job }),
             // A completed parent cannot change. But if the parent is in another group and we have not heard from that

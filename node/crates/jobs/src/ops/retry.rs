@@ -1,11 +1,14 @@
 //! Retry: makes a waiting job available now. To retry a finished job, the leader adds the job's record and parents.
 
 use raftdeck_state_machine::{At, Feature};
-use raftdeck_types::{JobId, JobState, LeaseToken};
+use raftdeck_types::{JobId, JobState, LeaseToken, not_started};
 use serde::{Deserialize, Serialize};
 
 use super::{Requeue, Resume, job_op::JobOp};
-use crate::{job::event::JobEvent, state::Jobs};
+use crate::{
+    job::{event::JobEvent, inputs::MissingResult, options::JobOption},
+    state::Jobs,
+};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Retry {
@@ -67,12 +70,16 @@ pub enum RetryRefusal {
     BatchFailed { job: JobId },
     #[error("job {holder} has the unique key of job {job}; wait for it, or force the retry")]
     NotUnique { job: JobId, holder: JobId },
+    #[error("job {job} is {}", not_started(.job.0, .missing))]
+    LacksResult { job: JobId, missing: MissingResult },
+    #[error("job {job} reads the result of job {parent}, which has not finished; wait for it, or force the retry")]
+    AwaitsResult { job: JobId, parent: JobId },
 }
 
 impl RetryRefusal {
     /// Returns whether the retry was refused because of another job.
     pub fn holds_back(self) -> bool {
-        matches!(self, Self::ParentFailed { .. } | Self::BatchFailed { .. } | Self::NotUnique { .. })
+        !matches!(self, Self::UnknownJob { .. } | Self::Running { .. } | Self::Finished { .. } | Self::Outdated { .. })
     }
 }
 
@@ -130,6 +137,13 @@ impl Jobs {
         }
         if live.state == JobState::Available {
             return Ok(RetryOutcome::AlreadyAvailable);
+        }
+        if self.format.has(Feature::RequiredInputs) {
+            let needed = live.options.needed_parents();
+            let mut awaited = live.options.iter().filter_map(JobOption::awaited_parent);
+            if let Some(parent) = awaited.find(|parent| needed.contains(parent)) {
+                return Err(RetryRefusal::AwaitsResult { job: id, parent });
+            }
         }
         // Retrying a blocked job drops its conditions. Older log formats do not report that in the reply.
         let overrides = live.state == JobState::Blocked && self.format.has(Feature::ParentResults);

@@ -14,6 +14,7 @@ use crate::{
     job::{
         Job,
         event::{JobEvent, JobSpan},
+        inputs::MissingResult,
         new_job::{NewJob, Submitted},
         options::{self, JobOption, JobOptions},
     },
@@ -57,6 +58,10 @@ pub enum SubmitRefusal {
     Outdated { job: JobId },
     #[error("{0}")]
     BeyondShare(String),
+    #[error(
+        "{0}, and counts for a whole bulk if they have finished; submit fewer jobs at once, or use --wait-for (wait_only)"
+    )]
+    ResultsTooLarge(MissingResult),
 }
 
 impl JobOp for Submit {
@@ -218,6 +223,7 @@ impl Jobs {
         }
         let id = self.next_id;
         self.next_id.0 += 1;
+        self.choose_runs(id, &new.queue, &mut options);
         self.counts.wake(&new.queue);
         let mut job = Job::submit(id, new, options, at);
         if self.format.has(Feature::Rewinds) {

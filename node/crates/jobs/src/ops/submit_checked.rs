@@ -7,27 +7,36 @@
 //! A sender may lose its lock between the read and the log entry. We refuse its submit if a submit from a later holder
 //! of the lock has been applied first.
 
-use raftdeck_state_machine::At;
-use raftdeck_types::Name;
+use bytes::Bytes;
+use raftdeck_state_machine::{At, Feature};
+use raftdeck_types::{JobId, JobState, Name};
 use serde::{Deserialize, Serialize};
 
 use super::{Submit, SubmitRefusal};
 use crate::{
     index::fences::LockReading,
-    job::{event::JobEvent, new_job::Submitted},
-    state::{Jobs, results::Parents},
+    job::{
+        event::JobEvent,
+        inputs::MissingResult,
+        new_job::Submitted,
+        options::{JobOptions, Parent},
+    },
+    state::{Jobs, batch_runs::FailedRun, results::Parents},
 };
 
 /// Maximum number of locks whose last reading we keep. A reading only matters while an older one is still in flight.
 const LOCKS_MAX: usize = 1024;
 
 /// The results of the leader's lookups, which are logged with the submit.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Readings {
     pub parents: Parents,
     /// Set if the submit's fencing token held the lock in the key-value store of Raft group 1. Otherwise the node
     /// checks this group's key-value store.
     pub lock: Option<LockReading>,
+    /// The runs of batches whose failed jobs have all been deleted. The codec encodes these as a separate field.
+    #[serde(skip)]
+    pub purged_runs: Vec<FailedRun>,
 }
 
 impl Readings {
@@ -48,9 +57,35 @@ impl Readings {
         {
             jobs.check_fence(lock, token, reading, at)?;
         }
+        if let Some(missing) = self.omitted_result(submit, jobs).filter(|_| !submit.is_repeat(jobs, at.now)) {
+            return Err(SubmitRefusal::ResultsTooLarge(missing));
+        }
+        self.purged_runs.iter().for_each(|run| jobs.end_purged_run(run));
         let submitted = jobs.submit(submit.each(), Some(&self.parents.states), at, events);
-        self.parents.results.iter().for_each(|(parent, result)| jobs.keep_result(*parent, result));
+        let has_failure = submitted.iter().flatten().any(|job| job.state == JobState::Cancelled);
+        for (parent, result) in &self.parents.results {
+            jobs.keep_result(*parent, result);
+            if has_failure {
+                jobs.offer_result(*parent, Some(result));
+            }
+        }
         submitted
+    }
+
+    /// Returns a result that a job needs, if the readings had no room for it.
+    fn omitted_result(&self, submit: &Submit, jobs: &Jobs) -> Option<MissingResult> {
+        if !jobs.format.has(Feature::RequiredInputs) {
+            return None;
+        }
+        let Parents { states, results } = &self.parents;
+        let is_omitted = |parent: &JobId| {
+            states.get(parent) == Some(&Parent::Finished(JobState::Completed))
+                && !results.contains_key(parent)
+                && jobs.results.get(*parent).is_none()
+        };
+        let mut needed = submit.each().flat_map(|(_, options)| JobOptions::new(options.to_vec()).needed_parents());
+        let missing = MissingResult::of(needed.find(is_omitted)?, results.values().map(Bytes::len).sum());
+        matches!(missing, MissingResult::TooLarge(_)).then_some(missing)
     }
 }
 
@@ -83,7 +118,7 @@ mod tests {
     fn submit(log: &mut TestLog, option: JobOption, read: &[(JobId, Parent)], lock: Option<LockReading>) -> Reply {
         let submit = Submit::with_options(vec![(job(), vec![option])]);
         let parents = Parents { states: read.iter().copied().collect(), ..Parents::default() };
-        log.apply(Op::Submit(Submit { read: Some(Readings { parents, lock }), ..submit }))
+        log.apply(Op::Submit(Submit { read: Some(Readings { parents, lock, ..Readings::default() }), ..submit }))
     }
 
     #[test]

@@ -9,6 +9,7 @@ use super::{Submit, SubmitRefusal};
 use crate::{
     job::{
         Job,
+        inputs::read_parents,
         new_job::{NewJob, Submitted},
         options::{Condition, IfFailed, JobOption, JobOptions, Parent},
         unique::IfExists,
@@ -34,15 +35,31 @@ impl Submit {
         self.options().filter_map(JobOption::awaited_parent).collect()
     }
 
+    /// Returns the parents whose results a job of the submit reads.
+    pub fn read_parents(&self) -> BTreeSet<JobId> {
+        self.jobs.iter().flat_map(|(_, options)| read_parents(options.iter())).collect()
+    }
+
     /// Prevents the submitted jobs from receiving the results of these parents.
     pub fn withhold(&mut self, parents: &BTreeSet<JobId>) {
         for (_, options) in &mut self.jobs {
-            let withheld = options.iter().filter_map(|option| match option {
-                JobOption::After { job, .. } if parents.contains(job) => Some(JobOption::WithoutResult(*job)),
-                _ => None,
-            });
+            let awaited = options.iter().filter_map(JobOption::awaited_parent).filter(|job| parents.contains(job));
+            let withheld = awaited.map(JobOption::WithoutResult).filter(|withheld| !options.contains(withheld));
             options.extend(Vec::from_iter(withheld));
         }
+    }
+
+    /// Returns the batches that the jobs join, each with its queue.
+    pub fn batches(&self) -> BTreeSet<(Name, Name)> {
+        let mut batches = BTreeSet::new();
+        for (job, options) in &self.jobs {
+            for option in options {
+                if let JobOption::Batch(batch) = option {
+                    batches.insert((job.queue.clone(), batch.clone()));
+                }
+            }
+        }
+        batches
     }
 
     /// Returns whether the leader must look something up first, see [`Readings`](super::Readings).
@@ -138,7 +155,7 @@ impl Jobs {
             match option {
                 JobOption::Batch(batch) => in_bulk.push(scoped(queue, batch)),
                 JobOption::AfterBatch { batch, .. }
-                    if self.batch(queue, batch).is_none() && !in_bulk.contains(&scoped(queue, batch)) =>
+                    if self.current_run(queue, batch).is_none() && !in_bulk.contains(&scoped(queue, batch)) =>
                 {
                     return Err(SubmitRefusal::UnknownBatch { queue: queue.clone(), batch: batch.clone() });
                 }
@@ -181,6 +198,10 @@ impl Jobs {
             // The job ends as if it had been waiting for the parent, so `retry --dependents` finds it too.
             Some((parent, state)) => {
                 let format = self.format;
+                // The job's other parents may yet complete, and it keeps their results for its retry.
+                if format.has(Feature::RequiredInputs) {
+                    self.watch_remote_parents(submitted.id, parent);
+                }
                 let meet = |job: &mut Job| job.meet(&Condition::Finished(parent), Some(state), format, at);
                 submitted.state = self.change(submitted.id, at, meet).state;
             }
@@ -197,6 +218,16 @@ impl Jobs {
         let &JobOption::After { job, if_failed } = option else { return None };
         let state = self.parent(job, read)?.state()?;
         (!if_failed.allows(state)).then_some((job, state))
+    }
+
+    /// Asks other groups to report when the parents of a job finish, except for one that already has.
+    fn watch_remote_parents(&mut self, id: JobId, finished: JobId) {
+        let job = self.live.expect(id);
+        for parent in job.options.iter().filter_map(JobOption::awaited_parent) {
+            if parent != finished && self.is_remote(parent) {
+                self.outbox.watch(parent, id);
+            }
+        }
     }
 
     /// Starts a blocked job's wait. Asks other groups to report when the job's parents there finish, and signals any of
@@ -324,7 +355,7 @@ mod tests {
         log.ack(done, "").unwrap();
         log.fail_with(failed, None, true).unwrap();
         let submit = |log: &mut TestLog, parent, if_failed| {
-            log.submit_with(job(), vec![after(parent, if_failed)])
+            log.submit_with(job(), vec![after(parent, if_failed), JobOption::WithoutResult(parent)])
                 .map(|job| job.state)
                 .map_err(|refusal| refusal.to_string())
         };

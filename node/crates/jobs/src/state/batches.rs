@@ -3,15 +3,16 @@
 //! A batch starts with its first job, and counts as finished whenever none of its jobs is live. There is no call to
 //! close a batch, so it cannot get stuck open. A client simply submits the batch's jobs, and then the job that waits
 //! for them. A running job may add more jobs to its batch. A batch has failed if one of its jobs was cancelled or
-//! discarded and has not been retried since, or has completed after its cancellation.
+//! discarded and has not been retried since, or has completed after its cancellation. A name that is used again after
+//! a failure has several *runs*, each of which is a batch of its own here (`batch_runs.rs`).
 
 use std::collections::BTreeMap;
 
-use raftdeck_state_machine::{Footprint as _, Set, Table, Tracked, footprint};
+use raftdeck_state_machine::{Feature, Footprint as _, Set, Table, Tracked, footprint};
 use raftdeck_types::{JobState, Name, scoped};
 use serde::{Deserialize, Serialize};
 
-use super::Jobs;
+use super::{Jobs, batch_runs::Failures};
 use crate::{
     job::{
         Job,
@@ -26,7 +27,12 @@ pub struct Batch {
     pub completed: u64,
     pub failed: u64,
     /// The `finish_seq` of the job that finished last.
-    finish_seq: u64,
+    pub(super) finish_seq: u64,
+    #[serde(
+        skip_serializing_if = "Failures::is_unknown",
+        deserialize_with = "raftdeck_state_machine::default_if_absent"
+    )]
+    pub(super) failures: Failures,
 }
 
 impl Batch {
@@ -61,8 +67,9 @@ pub(crate) struct Batches {
 footprint!(Batches { table, finished });
 
 impl Job {
-    pub(crate) fn scoped_batch(&self) -> Option<Name> {
-        self.options.batch().map(|batch| scoped(&self.queue, batch))
+    /// Returns the queue and the run of the job's batch.
+    pub fn scoped_batch(&self) -> Option<Name> {
+        self.options.batch_run().map(|batch| scoped(&self.queue, batch))
     }
 }
 
@@ -119,6 +126,9 @@ impl Jobs {
         if job.state_for_dependents() == JobState::Completed {
             batch.completed += 1;
         } else {
+            if self.format.has(Feature::BatchRuns) {
+                batch.add_failure(job);
+            }
             batch.failed += 1;
         }
         if batch.live == 0 {
@@ -135,7 +145,11 @@ impl Jobs {
     /// Signals the jobs that wait for a batch, if the batch has finished.
     pub(crate) fn signal_batch(&mut self, name: Name) {
         if let Some(Parent::Finished(state)) = self.batches.table.get(&name).map(Batch::as_parent) {
-            self.blocked.signal(&Condition::Batch(name), Some(state), self.next_id);
+            let condition = Condition::Batch(name.clone());
+            self.blocked.signal(&condition, Some(state), self.next_id);
+            if state != JobState::Completed && self.blocked.waiting_for(&condition, self.next_id).next().is_some() {
+                self.end_run(&name);
+            }
         }
     }
 }

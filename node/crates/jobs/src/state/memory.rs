@@ -27,6 +27,7 @@ footprint!(
         uniques,
         blocked,
         results,
+        failed_inputs,
         lines,
         limited,
         batches,
@@ -54,6 +55,7 @@ impl Jobs {
     pub fn bounded_bytes(&self) -> u64 {
         let unwritten = self.finished.heap_bytes() + self.changed.heap_bytes() + self.withdrawals.heap_bytes();
         unwritten
+            + self.failed_inputs.heap_bytes()
             + self.blocked.cancelled.heap_bytes()
             + self.recents.heap_bytes()
             + self.statistics.heap_bytes()

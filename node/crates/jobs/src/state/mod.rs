@@ -7,11 +7,13 @@
 pub(crate) mod activity;
 pub(crate) mod backlog;
 mod backpressure;
+pub(crate) mod batch_runs;
 pub(crate) mod batches;
 pub(crate) mod block;
 pub(crate) mod dependencies;
 mod dismissals;
 pub(crate) mod excerpt;
+pub(crate) mod failed_inputs;
 mod fairness;
 pub(crate) mod firing;
 pub(crate) mod idempotency;
@@ -44,6 +46,7 @@ use self::{
     backpressure::Backpressure,
     batches::Batches,
     dependencies::{Affected, Blocked},
+    failed_inputs::FailedInputs,
     fairness::TurnTable,
     idempotency::IdempotencyKeys,
     ledger::Ledger,
@@ -110,6 +113,7 @@ pub struct Jobs {
     pub(crate) uniques: Uniques,
     pub(crate) blocked: Blocked,
     pub(crate) results: Results,
+    pub(crate) failed_inputs: FailedInputs,
     pub(crate) lines: Lines,
     pub(crate) limited: Limited,
     pub(crate) batches: Batches,
@@ -162,6 +166,7 @@ impl Jobs {
             uniques: Uniques::default(),
             blocked: Blocked::default(),
             results: Results::default(),
+            failed_inputs: FailedInputs::default(),
             lines: Lines::default(),
             limited: Limited::default(),
             batches: Batches::default(),
@@ -261,13 +266,19 @@ impl Jobs {
             let record = Arc::make_mut(&mut job);
             record.end.finish_seq = Some(self.finish_seq);
             record.end.finished_at_ms = Some(at.now);
+            if record.state != JobState::Completed {
+                self.keep_inputs(record);
+            }
             if let Some(recent) = Recent::of(&job) {
                 self.recents.push(recent, self.bounds.recent_max);
             }
             self.finished.insert(job.id, job.clone());
             self.blocked.finished(&job, self.next_id);
             let state = job.state_for_dependents();
-            let is_watched = self.outbox.finished(job.id, state);
+            let mut is_watched = self.outbox.finished(job.id, state);
+            if state == JobState::Completed {
+                is_watched |= self.answer_former_watchers(&job);
+            }
             if let Some(result) = job.result()
                 && state == JobState::Completed
                 && (is_watched || self.children(job.id).next().is_some())

@@ -94,9 +94,13 @@ impl Outbox {
         let Some(children) = self.watched.get(&parent.0).cloned() else { return false };
         self.watched.remove(&parent.0);
         for child in children {
-            self.send(Message { kind: MessageKind::Finished, parent, child, state: Some(state) });
+            self.answer(parent, child, state);
         }
         true
+    }
+
+    pub(super) fn answer(&mut self, parent: JobId, child: JobId, state: JobState) {
+        self.send(Message { kind: MessageKind::Finished, parent, child, state: Some(state) });
     }
 
     /// Returns whether the outbox still has an answer about this parent.
@@ -221,6 +225,9 @@ impl Jobs {
             }
             MessageKind::Finished => {
                 self.blocked.signal(&Condition::Finished(parent), state, JobId(child.0.saturating_add(1)));
+                if state == Some(JobState::Completed) {
+                    self.offer_result(parent, None);
+                }
             }
         }
     }

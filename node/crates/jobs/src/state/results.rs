@@ -2,6 +2,7 @@
 //!
 //! A finished job is evicted from memory, may be deleted, and may belong to another group. We therefore keep one copy
 //! of its result here for all its children, until the last child has finished and all other groups have received it.
+//! A child that fails keeps it beyond that, see `failed_inputs.rs`.
 //!
 //! No operation reads a result, so each replica evicts long results on its own once they are in the state database.
 //! Memory then holds only their size and digest. The leader reads a result back when it answers a claim, or sends the
@@ -137,6 +138,9 @@ pub struct FinishedParent {
     /// exceed [`PARENT_RESULTS_BYTES_MAX`].
     #[serde(skip)]
     pub is_result_missing: bool,
+    /// The child starts even without this result.
+    #[serde(skip)]
+    pub is_optional: bool,
     /// Set in place of `result` if that is only in the state database. The node then
     /// [loads it](crate::ClaimedJob::take_results).
     #[serde(skip)]
@@ -204,20 +208,37 @@ impl Results {
     /// Returns the parents of a job that is being claimed.
     pub(crate) fn parents_of(&self, child: &Job, format: LogFormat) -> Vec<FinishedParent> {
         // A schedule's job only has a parent in order to wait for the previous run, so don't report that parent.
-        if child.options.scheduled().is_some() {
+        if child.options.is_empty() || child.options.scheduled().is_some() {
             return Vec::new();
         }
+        let needed = child.options.needed_parents();
         let mut bytes_left = PARENT_RESULTS_BYTES_MAX;
+        // The other results only get the room that the needed ones leave.
+        let reserved = needed.iter().filter(|_| format.has(Feature::RequiredInputs)).filter_map(|id| self.get(*id));
+        let mut optional_bytes_left = bytes_left.saturating_sub(reserved.map(KeptResult::len).sum());
         let parent = |(id, state): (JobId, Option<JobState>)| {
+            let is_optional = !needed.contains(&id);
+            let room = if is_optional { bytes_left.min(optional_bytes_left) } else { bytes_left };
             let is_hidden = child.options.iter().any(|option| *option == JobOption::WithoutResult(id));
             // We may have the result of a later attempt of a failed parent, for the children that waited for its retry.
             let has_failed = state.is_some_and(|state| state != JobState::Completed);
             let is_withheld = is_hidden || (has_failed && format.has(Feature::NoResultOfFailedParent));
-            let kept = self.get(id).filter(|kept| kept.len() <= bytes_left && !is_withheld);
-            bytes_left -= kept.map_or(0, KeptResult::len);
+            let kept = self.get(id).filter(|kept| kept.len() <= room && !is_withheld);
+            let bytes = kept.map_or(0, KeptResult::len);
+            bytes_left -= bytes;
+            if is_optional {
+                optional_bytes_left -= bytes;
+            }
             let result = kept.and_then(KeptResult::in_memory);
             let is_result_missing = state == Some(JobState::Completed) && kept.is_none() && !is_hidden;
-            FinishedParent { id, state, result, is_result_missing, absent: kept.and_then(KeptResult::absent) }
+            FinishedParent {
+                id,
+                state,
+                result,
+                is_result_missing,
+                is_optional,
+                absent: kept.and_then(KeptResult::absent),
+            }
         };
         child.options.finished_parents().map(parent).collect()
     }

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use raftdeck_state_machine::{Table, Tracked, footprint};
-use raftdeck_types::JobId;
+use raftdeck_types::{JobId, JobState};
 use serde::{Deserialize, Serialize};
 
 use super::Jobs;
@@ -86,6 +86,10 @@ impl Withdrawals {
 impl Jobs {
     /// Removes the record of a finished job from the state.
     pub(crate) fn withdraw(&mut self, id: JobId) {
+        // Storage may never see this record, although a failed job may need its result.
+        if let Some(job) = self.finished.get(&id).filter(|job| job.state == JobState::Completed).cloned() {
+            self.offer_result(id, job.result());
+        }
         let Withdrawals { new, hidden, .. } = &mut self.withdrawals;
         // If storage has not taken the finished record yet, it never will. Add the record to the digest sums here
         // instead.

@@ -2,8 +2,10 @@
 
 use raftdeck_types::{Millis, Stamp};
 
+mod batch_runs;
 mod bounds;
 mod compressed;
+mod inputs;
 mod lease;
 mod life;
 mod limits_model;

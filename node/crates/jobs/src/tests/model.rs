@@ -353,7 +353,15 @@ impl Model {
     pub(super) fn retry(&mut self, job: JobId) -> Result<RetryOutcome, RetryRefusal> {
         let (now_ms, forgotten) = (self.now_ms, self.forgotten(job));
         let reports_override = self.format.has(Feature::ParentResults);
+        let requires_inputs = self.format.has(Feature::RequiredInputs);
         let Some(row) = self.row(job) else { return Err(RetryRefusal::UnknownJob { job }) };
+        let mut awaited = row.options.iter().filter_map(JobOption::awaited_parent);
+        if let Some(parent) = awaited.find(|parent| row.needs_result_of(*parent))
+            && row.state == JobState::Blocked
+            && requires_inputs
+        {
+            return Err(RetryRefusal::AwaitsResult { job, parent });
+        }
         match row.state {
             JobState::Available => Ok(RetryOutcome::AlreadyAvailable),
             JobState::Running => Err(RetryRefusal::Running { job, token: row.lease.as_ref().unwrap().token }),
@@ -436,7 +444,8 @@ impl Model {
                 let state = self.meet_finished_parent(id).unwrap_or(state);
                 let answer = Submitted { id, state, index, duplicate: false };
                 self.keep_unique(&new.queue, &request.1, answer);
-                for option in request.1.iter().filter(|_| !state.is_final()) {
+                let options = self.row(id).expect("it was added").options.clone();
+                for option in options.iter().filter(|_| !state.is_final()) {
                     if let JobOption::AfterBatch { batch, .. } = option {
                         self.signal_batch(&new.queue, batch);
                     }
@@ -458,6 +467,7 @@ impl Model {
         let waits = options.iter().any(JobOption::is_condition);
         let state = if waits { JobState::Blocked } else { state };
         let id = JobId(self.jobs.len() as u64 + 1);
+        self.choose_runs(id, &new.queue, &mut options);
         self.jobs.push(ModelJob {
             id,
             new: new.clone(),
@@ -512,7 +522,8 @@ impl Model {
         let Claim { worker, max_jobs, lease_ms, .. } = claim;
         let rotation = self.rotation(claim);
         let (mut claimed, mut bytes) = (Vec::new(), 0);
-        while claimed.len() < *max_jobs as usize {
+        let mut discarded = 0;
+        while claimed.len() < *max_jobs as usize && discarded < self.extra_moves() {
             let Some(next) = self.next_to_claim(claim).map(|row| row.id) else { break };
             let row = self.jobs.iter_mut().find(|row| row.id == next).expect("found above");
             if row.expires_ms().is_some_and(|at_ms| at_ms <= self.now_ms) {
@@ -521,6 +532,13 @@ impl Model {
                 break;
             }
             let parents = self.options.parents_of(row, self.format);
+            let lacks_result = parents.iter().any(|parent| parent.is_result_missing && !parent.is_optional);
+            if lacks_result && self.format.has(Feature::RequiredInputs) {
+                row.state = JobState::Discarded;
+                self.state_changed(next);
+                discarded += 1;
+                continue;
+            }
             bytes += row.new.payload.len() + row.progress().step_bytes();
             bytes += parents.iter().flat_map(|parent| &parent.result).map(Bytes::len).sum::<usize>();
             if !claimed.is_empty() && bytes > self.bounds.claim_bytes_max {

@@ -1,6 +1,6 @@
 //! The part of the reference model that covers unique jobs and dependencies.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use raftdeck_types::{LogTime, Millis};
 
@@ -23,6 +23,8 @@ pub(crate) struct Options {
     pub(crate) signals: BTreeMap<String, (Option<JobState>, JobId)>,
     /// The number of jobs that existed before the current submit.
     pub(super) known_jobs: usize,
+    /// The runs of batches whose failure a waiting job has learnt of, and that no new job has joined since.
+    reported_runs: BTreeSet<(Name, Name)>,
 }
 
 impl Options {
@@ -38,7 +40,8 @@ impl Options {
             let is_given = !has_failed || !format.has(Feature::NoResultOfFailedParent);
             let result = self.results.get(job).filter(|_| is_given).cloned();
             let is_result_missing = *state == Some(JobState::Completed) && result.is_none();
-            Some(FinishedParent { id: *job, state: *state, result, is_result_missing, absent: None })
+            let is_optional = !child.needs_result_of(*job);
+            Some(FinishedParent { id: *job, state: *state, result, is_result_missing, is_optional, absent: None })
         };
         child.options.iter().filter_map(parent).collect()
     }
@@ -89,6 +92,16 @@ impl ModelJob {
             JobOption::After { job, .. } | JobOption::Parent { job, .. } => Some(*job),
             _ => None,
         })
+    }
+
+    pub(super) fn needs_result_of(&self, parent: JobId) -> bool {
+        let reads = |option: &JobOption| match option {
+            JobOption::After { job, if_failed } | JobOption::Parent { job, if_failed, .. } => {
+                *job == parent && *if_failed == IfFailed::Cancel
+            }
+            _ => false,
+        };
+        self.scheduled().is_none() && self.options.iter().any(reads)
     }
 
     /// Returns the state that the jobs which wait for this one see.
@@ -274,7 +287,38 @@ impl Model {
         let states = self.states_of(queue, batch);
         if states.iter().all(|state| state.is_final()) {
             let failed = states.into_iter().find(|state| *state != JobState::Completed);
-            self.signal(format!("batch {batch} of queue {queue}"), failed.or(Some(JobState::Completed)));
+            let what = format!("batch {batch} of queue {queue}");
+            if failed.is_some()
+                && self.format.has(Feature::BatchRuns)
+                && self.jobs.iter().any(|row| row.waits_for(&what))
+            {
+                self.options.reported_runs.insert((queue.clone(), batch.clone()));
+            }
+            self.signal(what, failed.or(Some(JobState::Completed)));
+        }
+    }
+
+    /// Names the runs that a new job joins and waits for. The logs have only one batch in each queue.
+    pub(super) fn choose_runs(&mut self, id: JobId, queue: &Name, options: &mut [JobOption]) {
+        let of_queue = self.jobs.iter().filter(|row| row.new.queue == queue).flat_map(|row| &row.options);
+        let mut runs = of_queue.filter_map(|option| if let JobOption::Batch(run) = option { Some(run) } else { None });
+        let Some(newest) = runs.next_back().cloned() else { return };
+        let states = self.states_of(queue, &newest);
+        let has_failed =
+            states.iter().all(|state| state.is_final()) && states.iter().any(|it| *it != JobState::Completed);
+        for option in options {
+            match option {
+                JobOption::Batch(batch) => {
+                    let was_reported = self.options.reported_runs.remove(&(queue.clone(), newest.clone()));
+                    *batch = if was_reported && has_failed {
+                        format!("{batch}#{:020}", id.0).into()
+                    } else {
+                        newest.clone()
+                    };
+                }
+                JobOption::AfterBatch { batch, .. } => batch.clone_from(&newest),
+                _ => {}
+            }
         }
     }
 

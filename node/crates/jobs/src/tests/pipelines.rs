@@ -12,7 +12,7 @@ use crate::{
 
 const LONG_BYTES: usize = 60_000;
 
-fn after(job: JobId) -> JobOption {
+pub(super) fn after(job: JobId) -> JobOption {
     JobOption::After { job, if_failed: IfFailed::Cancel }
 }
 
@@ -22,17 +22,19 @@ fn completed(id: JobId, result: &'static str) -> FinishedParent {
         state: Some(JobState::Completed),
         result: Some(result.into()),
         is_result_missing: false,
+        is_optional: false,
         absent: None,
     }
 }
 
 impl TestLog {
-    fn read(&self, parents: impl IntoIterator<Item = JobId>) -> Parents {
+    pub(super) fn read(&self, parents: impl IntoIterator<Item = JobId>) -> Parents {
         Parents::from_iter(&Vec::from_iter(parents.into_iter().map(|id| self.jobs().look_up_parent(id, 0))))
     }
 
-    fn resume(&mut self, id: JobId, force: bool) -> Result<RetryOutcome, RetryRefusal> {
-        let Retry { record: Some(requeue), .. } = self.jobs().look_up(id, self.machine.applied()).retry() else {
+    pub(super) fn resume(&mut self, id: JobId, force: bool) -> Result<RetryOutcome, RetryRefusal> {
+        let lookup = self.jobs().look_up(id, self.machine.applied());
+        let Retry { record: Some(requeue), .. } = (if force { lookup.forced_retry() } else { lookup.retry() }) else {
             panic!("job {id} has not failed")
         };
         let parents = self.read(requeue.job.options.parents());
@@ -47,7 +49,7 @@ impl TestLog {
     fn submit_checked(&mut self, parent: JobId, parents: Parents) -> Result<Vec<Submitted>, SubmitRefusal> {
         let submit = Submit::with_options(vec![(job(), vec![after(parent)])]);
         let Reply::Submitted(reply) =
-            self.apply(Op::Submit(Submit { read: Some(Readings { parents, lock: None }), ..submit }))
+            self.apply(Op::Submit(Submit { read: Some(Readings { parents, ..Readings::default() }), ..submit }))
         else {
             panic!("no submit")
         };
@@ -140,8 +142,8 @@ fn a_retry_lets_a_child_run_on_the_result_of_a_parent_that_has_outrun_its_cancel
 }
 
 #[test]
-fn children_learn_that_their_parent_has_no_result() {
-    let mut log = TestLog::new();
+fn before_format_10_children_start_although_their_parent_has_no_result() {
+    let mut log = TestLog::of_format(LogFormat(9));
     let Lease { job: parent, token } = log.running(job());
     log.submit_with(job(), vec![after(parent)]).unwrap();
     log.apply(Op::Ack(Acks { acks: vec![Ack { lacks_result: true, ..Ack::new(parent, token, "too large".into()) }] }));
@@ -175,7 +177,7 @@ fn a_retry_says_when_it_overrides_a_dependency() {
     let (parent, child) = log.failed_pipeline(&[]);
     assert_eq!(log.resume(child, true), Ok(RetryOutcome::Overrode));
     log.resume(parent, false).unwrap();
-    let blocked = log.submit_with(job(), vec![after(parent)]).unwrap().id;
+    let blocked = log.submit_with(job(), vec![after(parent), JobOption::WithoutResult(parent)]).unwrap().id;
     assert_eq!(log.retry(blocked), Ok(RetryOutcome::Overrode));
 }
 
@@ -281,10 +283,13 @@ fn a_job_gets_no_result_that_its_sender_may_not_read() {
     let [open, secret] = [(); 2].map(|()| log.submit(job()).id);
     let mut submit = Submit::with_options(vec![(job(), vec![after(open), after(secret)])]);
     submit.withhold(&[secret].into());
-    log.apply(Op::Submit(Submit { read: Some(Readings { parents: log.read([open, secret]), lock: None }), ..submit }));
+    log.apply(Op::Submit(Submit {
+        read: Some(Readings { parents: log.read([open, secret]), ..Readings::default() }),
+        ..submit
+    }));
     log.complete_next("open");
     log.complete_next("secret");
-    let withheld = FinishedParent { result: None, ..completed(secret, "") };
+    let withheld = FinishedParent { result: None, is_optional: true, ..completed(secret, "") };
     assert_eq!(log.claim_from(&[], &["h"], 9)[0].parents, [completed(open, "open"), withheld]);
 }
 
@@ -333,6 +338,7 @@ fn a_job_that_saw_its_parent_fail_gets_no_result_of_the_retry() {
         log.submit_with(job(), vec![after(parent.job)]).unwrap();
         log.complete_next("rows");
         let failed = FinishedParent {
+            is_optional: true,
             id: parent.job,
             state: Some(JobState::Discarded),
             result,

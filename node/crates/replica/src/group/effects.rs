@@ -77,8 +77,7 @@ pub enum Full {
 /// Describes [`Refused::LowDisks`] with the names of the nodes.
 pub fn low_disks(disks: &[(NodeId, DiskSpace)], name: impl Fn(&NodeId) -> String) -> String {
     let disks: Vec<String> = disks.iter().map(|(node, space)| format!("{} ({space})", name(node))).collect();
-    let remedy = "to free some, run `raftdeck purge --state failed`, or the same for cancelled or completed jobs";
-    format!("no disk space for more jobs: {}; {remedy}", disks.join(", "))
+    format!("no disk space for more jobs: {}; `raftdeck status` says how to free some", disks.join(", "))
 }
 
 /// The outcome of a request.

@@ -259,7 +259,7 @@ fn locks_of_submits(log: &mut Log, size: usize) {
     for number in 0..size {
         let submit = Submit::with_options(vec![(job(), vec![JobOption::Fence { lock: long_name(number), token: 1 }])]);
         log.apply(Op::Submit(Submit {
-            read: Some(Readings { parents: Parents::default(), lock: Some(LockReading { oldest: 1, index: 0 }) }),
+            read: Some(Readings { lock: Some(LockReading { oldest: 1, index: 0 }), ..Readings::default() }),
             ..submit
         }));
     }

@@ -227,7 +227,8 @@ impl CrossGroupWorkload {
         attempts.retain(|parents| group_index_of(parent) != group_index || !parents.states.is_empty());
         for parents in attempts {
             let has_result = call.is_none() && !parents.results.is_empty();
-            let op = Op::Submit(Submit { read: Some(Readings { parents, lock }), ..submit.clone() });
+            let op =
+                Op::Submit(Submit { read: Some(Readings { parents, lock, ..Readings::default() }), ..submit.clone() });
             self.delay(
                 groups,
                 DelayedAction::Request(group_index, op, call, Purpose::Child { parent, if_failed, call, has_result }),

@@ -21,9 +21,8 @@ use crate::{
 pub(super) const COUNT_TIMEOUT: Duration = Duration::from_secs(3);
 const DAY: Duration = Duration::from_secs(86_400);
 
-/// The jobs that count, age and size may delete. A query cannot leave out the jobs that a failure has cancelled, so the
-/// counts are upper bounds.
-pub(super) const NOT_DISCARDED: &str = "state:completed,cancelled";
+/// The jobs that count, age and size may delete.
+pub(super) const NOT_FAILED: &str = "state:finished !state:failed";
 
 /// Returns the warnings for a change of the settings from `old` to `new`, in a cluster with `groups` Raft groups.
 pub(super) async fn warnings(
@@ -106,13 +105,13 @@ fn keeps_failed_jobs_less_long(old: &JobSettings, new: &JobSettings) -> bool {
         || queues.any(|queue| is_shorter(old.failed_days_of(queue), new.failed_days_of(queue)))
 }
 
-/// Counts the discarded jobs that are older than `keep_failed_days`.
+/// Counts the failed jobs that are older than `keep_failed_days`.
 async fn count_old_failures(target: &Target, settings: &JobSettings) -> Result<u64, Failure> {
     let client = target.client()?;
-    let discarded: Query = "state:discarded".parse()?;
-    let mut rules = vec![(without_own_rules(discarded.clone(), settings)?, settings.keep_failed_days)];
+    let failed: Query = "state:failed".parse()?;
+    let mut rules = vec![(without_own_rules(failed.clone(), settings)?, settings.keep_failed_days)];
     for queue in settings.queues.keys().map(String::as_str) {
-        rules.push((discarded.clone().in_queues([queue]), settings.failed_days_of(queue)));
+        rules.push((failed.clone().in_queues([queue]), settings.failed_days_of(queue)));
     }
     let mut sum = 0;
     for (query, days) in rules {
@@ -131,7 +130,7 @@ async fn count_excess(target: &Target, settings: &ClusterSettings, groups: usize
         RetentionScope::Group => Rule { jobs: rule.jobs.saturating_mul(queue_groups.iter().count() as u64), ..rule },
         _ => rule,
     };
-    let finished: Query = NOT_DISCARDED.parse()?;
+    let finished: Query = NOT_FAILED.parse()?;
     let others = without_own_rules(finished.clone(), &settings.jobs)?;
     let mut sum =
         count_deleted_by_rule(&client, others, scale_to_groups(Rule::general(&settings.jobs), GroupSet::all(groups)))

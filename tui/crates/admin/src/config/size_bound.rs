@@ -9,7 +9,7 @@ use raftdeck_shared::{
 };
 use raftdeck_types::size;
 
-use super::losses::{COUNT_TIMEOUT, NOT_DISCARDED, summarize, without_own_rules};
+use super::losses::{COUNT_TIMEOUT, NOT_FAILED, summarize, without_own_rules};
 use crate::{
     connect::{CALL_TIMEOUT, Target},
     failure::Failure,
@@ -98,7 +98,7 @@ async fn count_excess(target: &Target, settings: &JobSettings, groups: usize) ->
         return Err("the leader does not report the sizes of jobs".into());
     }
     let Some(bytes_max) = bound.group_bytes() else { return Ok(0) };
-    let mut covered = NOT_DISCARDED.parse()?;
+    let mut covered = NOT_FAILED.parse()?;
     if !bound.is_set {
         covered = without_own_rules(covered, settings)?;
     }

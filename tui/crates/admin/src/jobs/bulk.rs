@@ -70,8 +70,8 @@ impl Bulk {
         let reply = client.bulk(request, CALL_TIMEOUT, show).await?;
 
         let mut text = format!("{participle} {} in {}", count_jobs(reply.done), format_span_ms(ms(started.elapsed())));
-        // `skipped` includes the jobs that the node refused, which the caller reports. The rest have changed.
-        match reply.skipped.saturating_sub(reply.refused) {
+        // `skipped` includes the refused and the expired jobs, which the caller reports. The rest have changed.
+        match reply.skipped.saturating_sub(reply.refused + reply.expired) {
             0 => {}
             changed if is_limited_to_count => text += &format!("; left {changed} that came or changed after the count"),
             changed => text += &format!("; {changed} had changed meanwhile"),

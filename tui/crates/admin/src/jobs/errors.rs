@@ -17,7 +17,7 @@ use crate::{
     list::{Columns, Missing, ObjectId, Partial, Reader, Resource, Row, column},
 };
 
-/// The states that count as failed.
+/// The states of the jobs that have an error of their own.
 pub const STATES: &[JobState] = &[JobState::Retryable, JobState::Discarded];
 
 #[derive(Debug, Args)]

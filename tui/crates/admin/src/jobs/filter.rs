@@ -6,11 +6,10 @@
 use std::{ops::ControlFlow, time::Duration};
 
 use clap::Args;
-use raftdeck_jobs::JobState;
 use raftdeck_shared::{
     client::Client,
     plain::plain,
-    query::{Query, QueryError, states_named},
+    query::{Query, QueryError, States},
     wire::{JobGroup, JobSummary, ListReply, ListRequest},
 };
 use raftdeck_text::{ms, values};
@@ -31,9 +30,6 @@ use crate::{
 /// Maximum number of groups that a summary prints. `--json` includes all of them.
 const GROUPS_SHOWN: usize = 100;
 
-/// The states that one `--state` value, such as `failed`, expands to.
-type States = Vec<JobState>;
-
 /// Conditions on jobs: a job matches if it meets all of them.
 #[derive(Clone, Debug, Default, PartialEq, Args)]
 pub struct JobFilter {
@@ -41,7 +37,7 @@ pub struct JobFilter {
     #[arg(long, value_parser = query)]
     pub query: Option<Query>,
     /// Only jobs in this state, also waiting, failed, unfinished or finished; may be repeated
-    #[arg(long = "state", value_name = "STATE", value_parser = states_named)]
+    #[arg(long = "state", value_name = "STATE")]
     pub states: Vec<States>,
     /// Only jobs of this queue
     #[arg(long, value_parser = not_empty)]
@@ -98,8 +94,13 @@ impl JobFilter {
         if self.newer_than.is_some_and(|age| ms(age) == 0) {
             query = query.and("since<0s".parse().expect("it is a query"));
         }
+        let states = States::from_iter(self.states.iter().cloned());
+        let plain_states = Vec::from_iter(states.plain().unwrap_or_default().iter().map(|state| state.number().into()));
+        if plain_states.is_empty() {
+            query = query.among(states);
+        }
         ListRequest {
-            states: self.states.iter().flatten().map(|state| state.number().into()).collect(),
+            states: plain_states,
             queue: self.queue.clone().unwrap_or_default(),
             handler: self.handler.clone().unwrap_or_default(),
             batch: self.batch.clone().unwrap_or_default(),

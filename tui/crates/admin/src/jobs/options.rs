@@ -43,9 +43,12 @@ pub(crate) struct JobArgs {
     /// If another job holds the unique key: return it, reject the new job, or replace or debounce (replace and reschedule) it if it has not started
     #[arg(long, value_name = "POLICY", default_value = "return", requires = "unique")]
     if_exists: IfExists,
-    /// Start after these jobs have finished
+    /// Start after these jobs have finished, and read their results
     #[arg(long, value_name = "ID", value_delimiter = ',', group = "parents")]
     after: Vec<u64>,
+    /// Start after these jobs have finished, without their results
+    #[arg(long, value_name = "ID", value_delimiter = ',', group = "parents")]
+    wait_for: Vec<u64>,
     /// Start after all jobs of these batches of the queue have finished
     #[arg(long, value_name = "NAME", value_delimiter = ',', group = "parents", value_parser = NonEmptyStringValueParser::new())]
     after_batch: Vec<String>,
@@ -113,7 +116,9 @@ impl JobArgs {
     fn after(&self) -> Vec<After> {
         let after = After { if_failed: self.if_failed.as_str().into(), ..After::default() };
         let batches = self.after_batch.iter().map(|batch| After { batch: batch.clone(), ..after.clone() });
-        self.after.iter().map(|job| After { job: *job, ..after.clone() }).chain(batches).collect()
+        let read = self.after.iter().map(|job| After { job: *job, ..after.clone() });
+        let awaited = self.wait_for.iter().map(|job| After { job: *job, wait_only: true, ..after.clone() });
+        read.chain(awaited).chain(batches).collect()
     }
 
     fn unique(&self) -> Option<Unique> {

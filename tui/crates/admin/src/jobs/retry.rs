@@ -40,7 +40,7 @@ pub struct Retry {
     /// Also retry dependent jobs that were cancelled by the failure; each waits for its parents again
     #[arg(long)]
     dependents: bool,
-    /// Run a discarded or cancelled job now, ignoring its dependencies and its unique key
+    /// Run the jobs now, ignoring dependencies, missing results and unique keys; with a filter, expired jobs too
     #[arg(long)]
     force: bool,
 }
@@ -62,7 +62,7 @@ impl Change for Retry {
         let after = format!("available now, with their ids and history{rate}");
         let (plan, mut preview) = selected.plan(&self.jobs, &after, |found| found.refusal(|job| self.refusal(job)))?;
         preview.note = self.note().to_owned();
-        retry_effects::add_timing(&selected.jobs, &mut preview);
+        retry_effects::add_timing(&selected.jobs, self.force || self.jobs.is_by_id(), &mut preview);
         if self.dependents {
             retry_effects::add_retried_dependents(selected.dependents, &mut preview);
         } else {
@@ -104,6 +104,7 @@ struct RetriedJob<'a> {
 struct RetriedJobs<'a> {
     retried: u64,
     skipped: u64,
+    expired: u64,
     dependents: &'a [u64],
     refusals: Vec<&'a String>,
 }
@@ -113,7 +114,7 @@ impl Retry {
         if self.force {
             "They run whatever they depend on, and even if another job has their unique key."
         } else if self.jobs.is_by_id() {
-            "A finished job waits again for its parents, and is refused if one has failed; a blocked one no longer waits."
+            "A finished job waits again for its parents, and is refused if one has failed; a blocked one no longer waits, unless for a result."
         } else {
             "A finished job waits again for its parents, and is refused if one has failed."
         }
@@ -179,13 +180,21 @@ impl Retry {
         if dependents {
             text += &format!("; {} retried", count(reply.dependents.len(), "dependent job"));
         }
+        if reply.expired > 0 {
+            text += &format!("; skipped {} that had expired, which --force runs", reply.expired);
+        }
         if let Some(why) = reply.refusals.values().next() {
             text += &format!("; {} refused, such as: {why}", reply.refused);
         }
         let failed = (reply.done == 0 && reply.refused > 0).then(|| "no job was retried".to_owned());
         let refusals = Vec::from_iter(reply.refusals.values());
-        let report =
-            RetriedJobs { retried: reply.done, skipped: reply.skipped, dependents: &reply.dependents, refusals };
+        let report = RetriedJobs {
+            retried: reply.done,
+            skipped: reply.skipped,
+            expired: reply.expired,
+            dependents: &reply.dependents,
+            refusals,
+        };
         Ok(Outcome { failed, ..Outcome::new(&report, text) })
     }
 

@@ -10,14 +10,17 @@ use super::{by_id::JobLookup, dependents::Dependents, selected::Jobs, text::coun
 use crate::command::Preview;
 
 /// Adds the number of expired jobs, and of jobs that are not due yet, to the preview.
-pub(crate) fn add_timing(jobs: &Jobs, preview: &mut Preview) {
+pub(crate) fn add_timing(jobs: &Jobs, runs_expired: bool, preview: &mut Preview) {
     let timing = match jobs {
         Jobs::Unread => return,
         Jobs::ById { found, read_at_ms } => timing_of(found, *read_at_ms),
         Jobs::Counted { summary, .. } => summary.timing.unwrap_or_default(),
     };
-    if timing.expired > 0 {
-        preview.warnings.push(format!("{} had expired, and will run all the same", count_jobs(timing.expired)));
+    let expired = count_jobs(timing.expired);
+    if timing.expired > 0 && runs_expired {
+        preview.warnings.push(format!("{expired} had expired, and will run all the same"));
+    } else if timing.expired > 0 {
+        preview.note += &format!(" Skipped without --force: {expired} that had expired.");
     }
     if timing.not_due > 0 {
         let jobs_early = count_jobs(timing.not_due);
@@ -58,21 +61,18 @@ fn are_all_scheduled(jobs: &Jobs) -> bool {
 
 /// Describes the dependents of a retry with `--dependents`.
 pub(crate) fn add_retried_dependents(dependents: Dependents, preview: &mut Preview) {
-    let Dependents::Counted { jobs, expired } = dependents else {
+    let Dependents::Counted(jobs) = dependents else {
         preview.note += " Dependent jobs could not be counted: they are retried too.";
         return;
     };
     preview.note += &format!(" Up to {}: retried too.", count(jobs, "dependent job"));
-    if expired > 0 {
-        preview.warnings.push(format!("{} had expired, and will run all the same", count(expired, "dependent job")));
-    }
 }
 
 /// Describes the dependents of a retry without `--dependents`.
 pub(crate) fn add_abandoned_dependents(dependents: Dependents, preview: &mut Preview) {
     match dependents {
-        Dependents::Counted { jobs: 0, .. } => {}
-        Dependents::Counted { jobs, .. } => {
+        Dependents::Counted(0) => {}
+        Dependents::Counted(jobs) => {
             let jobs = count(jobs, "dependent job");
             preview.hints.push(format!("{jobs} will stay cancelled; `retry ID --dependents` retries those of a job"));
         }

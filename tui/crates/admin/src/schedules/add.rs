@@ -32,7 +32,7 @@ use crate::{
 #[derive(Clone, Debug, Args)]
 // A schedule cannot depend on individual jobs. We hide `--after` but still parse it, so that the error can explain
 // this.
-#[command(mut_arg("after", |option| option.hide(true)))]
+#[command(mut_arg("after", |option| option.hide(true)), mut_arg("wait_for", |option| option.hide(true)))]
 pub struct Add {
     // This field must come first, because parsing each of the other fields removes its argument from clap's matches.
     #[command(flatten)]

@@ -137,6 +137,8 @@ pub(crate) enum ListAction {
     JobsOfRow,
     /// Like `JobsOfRow`, but for the jobs in the given state.
     JobsInState(JobState),
+    /// Like `JobsOfRow`, but for the failed jobs.
+    FailedJobs,
     /// Opens the list that contains whatever the row's problem is about, such as a queue or a node.
     Follow,
     /// Opens the page of the node in the row's `node` argument.
@@ -157,6 +159,7 @@ impl ListAction {
             ListAction::Form(spec) => Some(spec.verb()),
             ListAction::JobsOfRow
             | ListAction::JobsInState(_)
+            | ListAction::FailedJobs
             | ListAction::Follow
             | ListAction::Node
             | ListAction::Moment

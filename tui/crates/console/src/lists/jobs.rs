@@ -22,7 +22,6 @@ use raftdeck_shared::{
     wire::{Job, JobSummary, ListReply, ListRequest},
 };
 use raftdeck_text::{now_ms, tone::Tone};
-use raftdeck_types::JobState;
 
 use super::{
     declaration::{Arity, List, ListAction, Operation, bind, column},
@@ -71,8 +70,8 @@ pub(crate) const LIST: List = List {
         bind(
             &["f"],
             "failed",
-            "only discarded jobs, which have failed for good, or all again",
-            ListAction::JobsInState(JobState::Discarded),
+            "only failed jobs: discarded, or cancelled by a failure; or all again",
+            ListAction::FailedJobs,
         ),
         bind(&["m"], "similar", "only jobs with the state and handler of this one", ListAction::JobsOfRow),
         bind(

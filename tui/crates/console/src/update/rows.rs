@@ -184,6 +184,7 @@ pub(crate) fn run_action(model: &mut Model, list: &'static List, action: ListAct
             toggle_jobs(model, list, jobs);
         }
         ListAction::JobsInState(state) => toggle_jobs(model, list, Query::default().in_states(&[state])),
+        ListAction::FailedJobs => toggle_jobs(model, list, "state:failed".parse().expect("it is a query")),
         ListAction::Follow => {
             let finding = finding(model.shown(), &row.ok_or_else(no_row)?)?;
             jump(model, Destination::for_problem(&finding));

@@ -128,7 +128,7 @@ fn the_same_entries_give_the_same_hashes_in_every_build_of_a_format() {
     let submit = Submit::with_options(vec![(NewJob { handler: "h".into(), ..NewJob::default() }, vec![fence])]);
     let lock = Some(LockReading { oldest: 1, index: machine.applied() });
     for op in [
-        JobOp::Submit(Submit { read: Some(Readings { parents: Default::default(), lock }), ..submit }).into(),
+        JobOp::Submit(Submit { read: Some(Readings { lock, ..Readings::default() }), ..submit }).into(),
         JobOp::Relay(Relay::Keep { event: "e".into(), groups: vec![2] }).into(),
         GroupOp::from(PlacementOp::Found(raftdeck_raft::Origin::new(0, 1, NodeId(1)))),
     ] {
@@ -145,7 +145,7 @@ fn the_same_entries_give_the_same_hashes_in_every_build_of_a_format() {
     let parent = machine.service().jobs.live().last().unwrap().id;
     let child = (NewJob::default(), vec![JobOption::After { job: parent, if_failed: Default::default() }]);
     let parents = Parents { results: [(parent, "r".into())].into(), ..Parents::default() };
-    let submit = Submit { jobs: vec![child], read: Some(Readings { parents, lock: None }) };
+    let submit = Submit { jobs: vec![child], read: Some(Readings { parents, ..Readings::default() }) };
     machine.apply(machine.applied() + 1, &Command::of(Stamp::ZERO, JobOp::Submit(submit), None));
     let long = Put { key: "long".into(), value: vec![7; 1000].into(), ..Put::default() };
     while machine.service().keys.in_flight().is_some() {

@@ -18,7 +18,7 @@ use tokio_rusqlite::{
     rusqlite::{self, Connection},
 };
 
-use super::{dependents, expiries, failed, finished_bytes, payloads, retention};
+use super::{dependents, expiries, failed, finished_bytes, inputs, payloads, retention};
 use crate::storage::{
     sqlite::{delete_rows, vacuum},
     transaction::{Database, Transaction},
@@ -189,7 +189,8 @@ pub(crate) fn step(
     let mut has_more = !continue_purges(tx, budget)?;
     retention::count_for(tx, keep)?;
     has_more |= failed::continue_backlog(tx)?;
-    has_more |= !continue_expiries(tx, budget)?;
+    // A job that has expired may be the parent of a failed job that is not indexed yet.
+    has_more |= inputs::continue_backlog(tx)? || !continue_expiries(tx, budget)?;
     has_more |= dependents::continue_backlog(tx)?;
     let has_shrunk = has_shrunk_first || shrink(tx, returns_all, bytes_max)?;
     Ok(Step { has_shrunk, has_more: has_more || has_shrunk })
@@ -307,6 +308,7 @@ fn delete(tx: &Transaction<'_>, to_delete: &[(i64, i64, u64)]) -> rusqlite::Resu
     dependents::remove(tx, to_delete.iter().map(|(_, job, _)| *job))?;
     let jobs = Vec::from_iter(to_delete.iter().map(|(_, job, _)| *job));
     failed::remove(tx, &jobs)?;
+    inputs::remove(tx, &jobs)?;
     delete_rows(tx, "finished", jobs.clone())?;
     payloads::delete(tx, jobs)?;
     delete_rows(tx, "finish_order", to_delete.iter().map(|(seq, _, _)| *seq).collect())?;

@@ -8,11 +8,13 @@ use raftdeck_jobs::{Ending, Job, JobState};
 use raftdeck_state_machine::{Feature, LogFormat};
 use tokio_rusqlite::{
     params,
-    rusqlite::{self, Row},
+    rusqlite::{self, Connection, Row},
 };
 
 use super::{rows::read_job, store::COMPLETED};
 use crate::storage::{
+    STATE,
+    error::StorageError,
     sqlite::delete_rows,
     transaction::{Database, Transaction},
 };
@@ -23,6 +25,9 @@ const DISCARDED: u8 = JobState::Discarded.number();
 /// Maximum number and size of the older jobs that one step reads.
 const STEP_JOBS: usize = 2_000;
 const STEP_BYTES: usize = 8 << 20;
+
+/// How many jobs [`estimate_bytes`] reads.
+const SAMPLES: u32 = 32;
 
 /// In `failed_counts`, the row with an empty name has the sum of all queues.
 const SCHEMA: &str = "
@@ -134,6 +139,30 @@ fn add_older(tx: &Transaction<'_>, state: u8, after_job: i64) -> rusqlite::Resul
 pub(crate) fn count(db: &impl Database, queue: &str) -> rusqlite::Result<u64> {
     let jobs = db.first_row("select jobs from failed_counts where queue = ?", [queue], |row| row.get::<_, i64>(0))?;
     Ok(jobs.map_or(0, i64::cast_unsigned))
+}
+
+/// Estimates the disk space of the failed jobs from a sample that is spread over their ids.
+///
+/// # Errors
+/// The disk failed.
+pub fn estimate_bytes(conn: &Connection) -> Result<u64, StorageError> {
+    let estimate = || {
+        if !conn.has_table("failed_jobs")? || count(conn, "")? == 0 {
+            return Ok(0);
+        }
+        let first: i64 = conn.value("select min(id) from failed_jobs")?;
+        let last: i64 = conn.value("select max(id) from failed_jobs")?;
+        let sql = "select record, crc, length(record) from failed_jobs cross join finished using (id)
+                   where id >= ? order by id limit 1";
+        let size = |row: &Row<'_>| Ok(row.get::<_, u32>(2)? + read_job(row).map_or(0, |job| job.absent_bytes));
+        let mut sampled_bytes = 0;
+        for sample in 0..SAMPLES {
+            let id = first + (last - first) * i64::from(sample) / i64::from(SAMPLES);
+            sampled_bytes += u64::from(conn.first_row(sql, [id], size)?.unwrap_or(0));
+        }
+        Ok(count(conn, "")? * sampled_bytes / u64::from(SAMPLES))
+    };
+    estimate().map_err(StorageError::sqlite(STATE))
 }
 
 /// Returns an expression over a row of `finished`, for [`ending`]. It is the job's state, except that a job that was

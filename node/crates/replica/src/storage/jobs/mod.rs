@@ -8,8 +8,11 @@ pub(super) mod expiries;
 pub(super) mod failed;
 pub(super) mod finish_times;
 pub(super) mod finished_bytes;
+pub(super) mod inputs;
 pub(super) mod payloads;
 pub(super) mod retention;
 pub(super) mod rows;
 pub mod search;
 pub(super) mod store;
+
+pub use self::{failed::estimate_bytes as failed_bytes, inputs::find as kept_input};

@@ -11,7 +11,7 @@ use raftdeck_state_machine::Feature;
 use tokio_rusqlite::rusqlite::{self, Connection, types::Value};
 
 use super::{
-    blocks, deletion, dependents, expiries, failed,
+    blocks, deletion, dependents, expiries, failed, inputs,
     payloads::{self, Layout},
     rows::{self, read_full_job, read_job},
 };
@@ -26,6 +26,8 @@ use crate::storage::{
 pub(crate) const COMPLETED: u8 = JobState::Completed.number();
 
 pub(crate) fn make_tables(tx: &Transaction<'_>) -> rusqlite::Result<()> {
+    // If this table came last, a salvage could mistake an older file's table of pieces for it.
+    inputs::make_table(tx)?;
     tx.execute_batch(&format!(
         "create table if not exists live (id integer primary key, record blob not null, crc integer not null) strict;
          create table if not exists payloads (id integer primary key, digest integer not null, bytes blob not null) strict;
@@ -55,6 +57,7 @@ pub(crate) fn write(tx: &Transaction<'_>, records: &JobRecords) -> Result<(), St
     write_jobs(tx, records)?;
     blocks::write(tx, records).map_err(StorageError::sqlite(STATE))?;
     dependents::write(tx, records).map_err(StorageError::sqlite(STATE))?;
+    inputs::write(tx, records).map_err(StorageError::sqlite(STATE))?;
     expiries::write(tx, records).map_err(StorageError::sqlite(STATE))?;
     for which in &records.deleted {
         deletion::begin_purge(tx, which, records.format).map_err(StorageError::sqlite(STATE))?;

@@ -29,7 +29,7 @@ use crate::{
         STATE,
         error::StorageError,
         jobs::{
-            self, deletion,
+            self, deletion, inputs,
             payloads::{self, Layout},
             rows::read_job,
         },
@@ -49,9 +49,10 @@ pub(crate) const JOB_TABLES: [&str; 2] =
 /// Begins the reply of a peer that lacks a job. It is followed by the number of jobs whose end the peer has stored.
 const ABSENT: &[u8] = b"absent after ";
 
-/// The tables of the services whose rows have a checksum.
+/// The tables whose rows have a checksum, other than those of jobs.
 pub(crate) static TABLES: LazyLock<Vec<Schema>> = LazyLock::new(|| {
-    Machine::new().tables().into_iter().map(|table| table.schema()).filter(|schema| schema.has_record).collect()
+    let of_services = Vec::from_iter(Machine::new().tables().into_iter().map(|table| table.schema()));
+    of_services.into_iter().filter(|schema| schema.has_record).chain([inputs::TABLE]).collect()
 });
 
 /// The state of a record after [`repair`].

@@ -5,6 +5,7 @@ mod crash;
 mod deleted;
 mod flips;
 mod groups;
+mod inputs;
 mod old_copy;
 mod paused;
 mod release;

@@ -16,29 +16,29 @@ use raftdeck_types::{LogTime, Millis, Stamp};
 use super::deleted::{listed, stored};
 use crate::home::{Home, append, entries, start, write};
 
-const DAY_MS: u64 = 24 * 60 * 60 * 1000;
+pub(super) const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
 /// The log format of the last release that deleted failed jobs like all others.
 const OLD_FORMAT: LogFormat = LogFormat(Feature::FailedRetention.since().0 - 1);
 
 /// The leader of a group of one node.
-struct Leader {
-    node: Opened,
+pub(super) struct Leader {
+    pub(super) node: Opened,
     home: Home,
     now_ms: u64,
 }
 
 /// Builds settings that keep `keep_finished` jobs for a day.
-fn keep(keep_finished: u64) -> JobSettings {
+pub(super) fn keep(keep_finished: u64) -> JobSettings {
     JobSettings { keep_finished, keep_finished_days: 1, ..JobSettings::default() }
 }
 
-fn job_in(queue: &str) -> NewJob {
+pub(super) fn job_in(queue: &str) -> NewJob {
     NewJob { queue: queue.into(), handler: "echo".into(), ..NewJob::default() }
 }
 
 impl Leader {
-    fn new(format: LogFormat, settings: JobSettings) -> Leader {
+    pub(super) fn new(format: LogFormat, settings: JobSettings) -> Leader {
         let home = Home::in_memory();
         let mut node = home.open();
         append(&mut node, &[write(3, entries(1..=200, 3), 1)]);
@@ -49,14 +49,14 @@ impl Leader {
     }
 
     /// Applies one entry, and returns the reply to its first operation.
-    fn apply(&mut self, ops: impl IntoIterator<Item = impl Into<GroupOp>>) -> group::Reply {
+    pub(super) fn apply(&mut self, ops: impl IntoIterator<Item = impl Into<GroupOp>>) -> group::Reply {
         let calls = ops.into_iter().map(|op| Call::of(op.into())).collect();
         let machine = &mut self.node.machine;
         let command = Command { stamp_ms: Stamp(self.now_ms), elapsed_ms: None, calls };
         machine.apply(machine.applied() + 1, &command).answers.remove(0).reply
     }
 
-    fn submit(&mut self, jobs: Vec<(NewJob, Vec<JobOption>)>) -> Vec<u64> {
+    pub(super) fn submit(&mut self, jobs: Vec<(NewJob, Vec<JobOption>)>) -> Vec<u64> {
         match self.apply([Op::Submit(Submit::with_options(jobs))]) {
             group::Reply::Jobs(Reply::Submitted(Ok(jobs))) => jobs.iter().map(|job| job.id.0).collect(),
             other => panic!("{other:?}"),
@@ -104,7 +104,7 @@ impl Leader {
     }
 
     /// Lets time pass, and does all work that is due.
-    fn wait(&mut self, ms: u64) {
+    pub(super) fn wait(&mut self, ms: u64) {
         self.now_ms += ms;
         while self.apply([Op::Tick]) != group::Reply::Jobs(Reply::Ticked { moved: 0 }) {}
     }
@@ -118,7 +118,7 @@ impl Leader {
     }
 
     /// Writes the state and deletes all that has expired. Returns the remaining jobs, in the order of their ids.
-    fn settle(&mut self) -> Vec<u64> {
+    pub(super) fn settle(&mut self) -> Vec<u64> {
         loop {
             let changes = self.node.machine.take_changes();
             let mut has_more = self.write(&changes);
@@ -133,7 +133,7 @@ impl Leader {
         }
     }
 
-    fn restart(self) -> Leader {
+    pub(super) fn restart(self) -> Leader {
         let Leader { node, home, now_ms } = self;
         StateStore::check_all(&node.state).unwrap();
         let hash = node.machine.state_hash();

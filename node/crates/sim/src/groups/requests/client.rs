@@ -147,8 +147,13 @@ impl Client {
     }
 
     pub(super) async fn submit_after(&self, queue: &str, parents: &[JobId], if_failed: IfFailed) -> JobId {
-        let job = NewJob { queue: queue.into(), handler: HANDLER.into(), ..NewJob::default() };
-        let options = Vec::from_iter(parents.iter().map(|&job| JobOption::After { job, if_failed }));
+        self.submit_with(queue, parents.iter().map(|&job| JobOption::After { job, if_failed }).collect()).await
+    }
+
+    /// Submits a job whose payload is the name of its queue.
+    pub(super) async fn submit_with(&self, queue: &str, options: Vec<JobOption>) -> JobId {
+        let payload = queue.as_bytes().to_vec().into();
+        let job = NewJob { queue: queue.into(), handler: HANDLER.into(), payload, ..NewJob::default() };
         let mut submit = Submit::with_options(vec![(job, options)]);
         let id = self.group_of(queue);
         let work = move |host: Process| async move {

@@ -43,6 +43,7 @@ fn jobs() -> Vec<JobFields<'static>> {
             [JobState::Available, JobState::Suspended, JobState::Completed, JobState::Discarded][id as usize / 64];
         // The key doubles as the payload.
         JobFields {
+            has_failed: false,
             id,
             state,
             queue: text(0),
@@ -116,7 +117,9 @@ fn marked_jobs_are_selected_if_and_only_if_the_action_applies_to_them() {
             // The node parses the query, and applies the default state of the action to it.
             let sent = selection.map(|selection| selection.query(action).unwrap().to_string());
             let at_node = sent.map(|text| action.selection(text.parse().unwrap()).unwrap());
-            for job in jobs().into_iter().flat_map(|job| JobState::ALL.map(|state| JobFields { state, ..job })) {
+            for job in jobs().into_iter().flat_map(|job| {
+                JobState::ALL.map(|state| JobFields { state, has_failed: state == JobState::Discarded, ..job })
+            }) {
                 let is_meant = marked.matches_fields(&job, NOW_MS) && action.states().contains(&job.state);
                 let is_selected = at_node.as_ref().is_ok_and(|query| query.matches_fields(&job, NOW_MS));
                 assert_eq!(is_selected, is_meant, "{action} {filter}: {job:?}");

@@ -4,6 +4,7 @@
 mod bulk;
 mod certificates;
 mod claims;
+mod inputs;
 mod outcomes;
 mod pipeline;
 mod retention;
@@ -26,5 +27,6 @@ pub(super) async fn run_all(client: Client) -> Result<(), Violation> {
     retention::run(&client).await?;
     certificates::run(&client).await?;
     size_bound::run(&client).await?;
-    submit_bulk::run(&client).await
+    submit_bulk::run(&client).await?;
+    inputs::run(&client).await
 }

@@ -1,7 +1,7 @@
 //! Children in every group learn how their parent ended: without a result, or after its cancellation.
 
 use raftdeck_cross_group::{Host as _, LocalGroup as _};
-use raftdeck_jobs::{Ack, Acks, JobId, JobState, Op, Reply};
+use raftdeck_jobs::{Ack, Acks, IfFailed, JobId, JobState, Op, Reply};
 
 use super::retention::{claim_of, start};
 use crate::{
@@ -29,7 +29,11 @@ pub(super) async fn run(client: &Client) -> Result<(), Violation> {
     client.expect(&late, JobState::Cancelled, "a job whose parent has failed is accepted and cancelled").await?;
 
     let parent = client.submit(&queues[0], &[]).await;
-    let children = submit_children(client, &queues, parent).await;
+    let readers = submit_children(client, &queues, parent).await;
+    let mut children = readers.clone();
+    for queue in &queues {
+        children.push(client.submit_after(queue, &[parent], IfFailed::Run).await);
+    }
     let token = start(client, &queues[0], parent).await;
     let ack = Ack { lacks_result: true, ..Ack::new(parent, token, "too large".into()) };
     client.with_faults(complete(client, &queues[0], ack)).await;
@@ -37,6 +41,7 @@ pub(super) async fn run(client: &Client) -> Result<(), Violation> {
     for queue in &queues {
         check_parent_lacks_result(client, queue).await?;
     }
+    client.expect(&readers, JobState::Discarded, "a job never starts without a result that it reads").await?;
     client.reached("outcomes-of-parents").await;
     Ok(())
 }
@@ -53,13 +58,13 @@ async fn complete(client: &Client, queue: &str, ack: Ack) {
     client.commit(client.group_of(queue), Op::Ack(Acks { acks: vec![ack] })).await;
 }
 
-async fn wait_until_unblocked(client: &Client, jobs: &[JobId]) {
+pub(super) async fn wait_until_unblocked(client: &Client, jobs: &[JobId]) {
     for &id in jobs {
         while client.job(id).await.is_some_and(|job| job.state == JobState::Blocked) {}
     }
 }
 
-/// Claims and completes the child in a queue.
+/// Claims and completes the child in a queue that can do without the result.
 async fn check_parent_lacks_result(client: &Client, queue: &str) -> Result<(), Violation> {
     let claim = claim_of(queue);
     let group = client.group_of(queue);

@@ -53,7 +53,7 @@ pub(super) async fn run(client: &Client) -> Result<(), Violation> {
     Ok(())
 }
 
-async fn retry(client: &Client, job: JobId) {
+pub(super) async fn retry(client: &Client, job: JobId) {
     let work = move |host: Process| async move {
         let group = host.group(GroupId(job.group()))?;
         let retry = build_retry(&host, group, &group.look_up(job).await?, false, true).await?;
