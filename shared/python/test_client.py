@@ -201,7 +201,8 @@ def test_common_values_are_encoded_as_json(client):
 def test_a_handler_that_reads_a_missing_result_is_discarded(client, name, start):
     start(lambda job: job.parents[0].result)
     parent = client.wait(client.submit("echo", bytes(70_000)).id, TIMEOUT)
-    child = client.wait(client.submit(name, after=parent, allow_unknown_handler=True).id, TIMEOUT)
+    after = {"job": parent.id, "wait_only": True}
+    child = client.wait(client.submit(name, after=after, allow_unknown_handler=True).id, TIMEOUT)
     assert (child.state, child.attempt) == (wire.JOB_STATE_DISCARDED, 1)
     assert child.error.startswith(f"job {parent.id} completed with no result")
 

@@ -135,7 +135,7 @@ class Client(Caller):
     def retry(self, job_id: int, *, force: bool = False, dependents: bool = False) -> Steps[wire.RetryReply]:
         """Lets a job that waits or has failed start again. The reply says in `refused` if that is not possible.
 
-        With `force`, it runs whatever it depends on. With `dependents`, the jobs that its end has cancelled wait again,
+        With `force`, it runs even without its parents' results. With `dependents`, the jobs that its end has cancelled wait again,
         and `refused` has a line for each that cannot.
         """
         request = wire.RetryRequest(id=job_id, force=force, keep_waiting=dependents)
@@ -168,7 +168,10 @@ class Client(Caller):
         dependents: bool = False,
         timeout: Duration = BULK_TIMEOUT,
     ) -> Steps[wire.BulkReply]:
-        """Retries the jobs that match a query, `rate` in a second. If it names no state, the discarded ones."""
+        """Retries the jobs that match a query, `rate` in a second. If it names no state, the discarded ones.
+
+        Without `force`, it skips the jobs that have expired. `expired` of the reply counts them.
+        """
         request = wire.BulkRequest(
             action="retry", query=query, as_of=as_of, rate=rate, force=force, dependents=dependents
         )

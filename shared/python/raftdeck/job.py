@@ -60,22 +60,32 @@ class Interrupted(BaseException):
 
 
 class Parent:
-    """A job that another job depends on. `state` is how it ended, such as `"completed"`."""
+    """A job that another job depends on. `state` is how it ended, such as `"completed"`.
+
+    `missing_result` says why the result of a completed parent did not come with the job, and is otherwise empty.
+    """
 
     def __init__(self, client: Client, parent: wire.ParentJob) -> None:
         self.id = parent.id
         self.state = JobState(parent.state)
+        self.missing_result = parent.missing_result
         self._client = client
         self._result = parent.result if parent.HasField("result") else None
 
     @property
     def result(self) -> bytes | None:
-        """The result, or `None` unless the parent completed. Fetched from the cluster if it did not fit the claim.
+        """The result, or `None` unless the parent completed. Fetched from the cluster if the job lacks it.
 
         Raises `NoResult` if the parent has none. Unless the handler catches that, its job is discarded.
         """
         if self._result is None and self.state == wire.JOB_STATE_COMPLETED:
-            self._result = self._client.get(self.id).result
+            try:
+                self._result = self._client.get(self.id).result
+            except Refused as refusal:
+                if refusal.code != Code.NOT_FOUND:
+                    raise
+                why = self.missing_result or f"job {self.id} has been deleted, or you may not read it"
+                raise NoResult(why) from None
         return self._result
 
     def json(self) -> Any:

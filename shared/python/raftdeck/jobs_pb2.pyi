@@ -60,8 +60,22 @@ class RetryDependentsRequest(_message.Message):
     retry: RetryRequest
     def __init__(self, parents: _Optional[_Iterable[int]] = ..., progress: _Optional[bool] = ..., retry: _Optional[_Union[RetryRequest, _Mapping]] = ...) -> None: ...
 
+class CountDependentsRequest(_message.Message):
+    __slots__ = ("parents", "blocked")
+    PARENTS_FIELD_NUMBER: _ClassVar[int]
+    BLOCKED_FIELD_NUMBER: _ClassVar[int]
+    parents: _containers.RepeatedScalarFieldContainer[int]
+    blocked: bool
+    def __init__(self, parents: _Optional[_Iterable[int]] = ..., blocked: _Optional[bool] = ...) -> None: ...
+
+class CountDependentsReply(_message.Message):
+    __slots__ = ("jobs",)
+    JOBS_FIELD_NUMBER: _ClassVar[int]
+    jobs: int
+    def __init__(self, jobs: _Optional[int] = ...) -> None: ...
+
 class BulkReply(_message.Message):
-    __slots__ = ("finished", "done", "skipped", "refused", "refusals", "dependents", "index", "started_at_ms", "retry")
+    __slots__ = ("finished", "done", "skipped", "refused", "refusals", "dependents", "index", "started_at_ms", "expired", "retry")
     class RefusalsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -77,6 +91,7 @@ class BulkReply(_message.Message):
     DEPENDENTS_FIELD_NUMBER: _ClassVar[int]
     INDEX_FIELD_NUMBER: _ClassVar[int]
     STARTED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    EXPIRED_FIELD_NUMBER: _ClassVar[int]
     RETRY_FIELD_NUMBER: _ClassVar[int]
     finished: bool
     done: int
@@ -86,8 +101,9 @@ class BulkReply(_message.Message):
     dependents: _containers.RepeatedScalarFieldContainer[int]
     index: int
     started_at_ms: int
+    expired: int
     retry: RetryReply
-    def __init__(self, finished: _Optional[bool] = ..., done: _Optional[int] = ..., skipped: _Optional[int] = ..., refused: _Optional[int] = ..., refusals: _Optional[_Mapping[int, str]] = ..., dependents: _Optional[_Iterable[int]] = ..., index: _Optional[int] = ..., started_at_ms: _Optional[int] = ..., retry: _Optional[_Union[RetryReply, _Mapping]] = ...) -> None: ...
+    def __init__(self, finished: _Optional[bool] = ..., done: _Optional[int] = ..., skipped: _Optional[int] = ..., refused: _Optional[int] = ..., refusals: _Optional[_Mapping[int, str]] = ..., dependents: _Optional[_Iterable[int]] = ..., index: _Optional[int] = ..., started_at_ms: _Optional[int] = ..., expired: _Optional[int] = ..., retry: _Optional[_Union[RetryReply, _Mapping]] = ...) -> None: ...
 
 class CallFrame(_message.Message):
     __slots__ = ("calls", "refused")
@@ -334,14 +350,16 @@ class Unique(_message.Message):
     def __init__(self, key: _Optional[str] = ..., until: _Optional[str] = ..., period_ms: _Optional[int] = ..., if_exists: _Optional[str] = ...) -> None: ...
 
 class After(_message.Message):
-    __slots__ = ("job", "if_failed", "batch")
+    __slots__ = ("job", "if_failed", "batch", "wait_only")
     JOB_FIELD_NUMBER: _ClassVar[int]
     IF_FAILED_FIELD_NUMBER: _ClassVar[int]
     BATCH_FIELD_NUMBER: _ClassVar[int]
+    WAIT_ONLY_FIELD_NUMBER: _ClassVar[int]
     job: int
     if_failed: str
     batch: str
-    def __init__(self, job: _Optional[int] = ..., if_failed: _Optional[str] = ..., batch: _Optional[str] = ...) -> None: ...
+    wait_only: bool
+    def __init__(self, job: _Optional[int] = ..., if_failed: _Optional[str] = ..., batch: _Optional[str] = ..., wait_only: _Optional[bool] = ...) -> None: ...
 
 class SubmitRequest(_message.Message):
     __slots__ = ("job", "session")
@@ -478,16 +496,18 @@ class ClaimedJob(_message.Message):
     def __init__(self, id: _Optional[int] = ..., token: _Optional[int] = ..., attempt: _Optional[int] = ..., max_attempts: _Optional[int] = ..., deadline_ms: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., queue: _Optional[str] = ..., handler: _Optional[str] = ..., payload: _Optional[bytes] = ..., lease_ms: _Optional[int] = ..., steps: _Optional[_Iterable[_Union[Step, _Mapping]]] = ..., needs: _Optional[_Iterable[str]] = ..., backoff_ms: _Optional[int] = ..., schedule: _Optional[str] = ..., scheduled_at_ms: _Optional[int] = ..., parents: _Optional[_Iterable[_Union[ParentJob, _Mapping]]] = ..., lost_attempts: _Optional[int] = ...) -> None: ...
 
 class ParentJob(_message.Message):
-    __slots__ = ("id", "state", "result", "missing_result")
+    __slots__ = ("id", "state", "result", "missing_result", "result_is_optional")
     ID_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     RESULT_FIELD_NUMBER: _ClassVar[int]
     MISSING_RESULT_FIELD_NUMBER: _ClassVar[int]
+    RESULT_IS_OPTIONAL_FIELD_NUMBER: _ClassVar[int]
     id: int
     state: JobState
     result: bytes
     missing_result: str
-    def __init__(self, id: _Optional[int] = ..., state: _Optional[_Union[JobState, str]] = ..., result: _Optional[bytes] = ..., missing_result: _Optional[str] = ...) -> None: ...
+    result_is_optional: bool
+    def __init__(self, id: _Optional[int] = ..., state: _Optional[_Union[JobState, str]] = ..., result: _Optional[bytes] = ..., missing_result: _Optional[str] = ..., result_is_optional: _Optional[bool] = ...) -> None: ...
 
 class LeaseRef(_message.Message):
     __slots__ = ("job", "token")
