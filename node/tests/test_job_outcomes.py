@@ -214,31 +214,50 @@ def test_a_stopping_worker_returns_a_job_that_waits_for_a_label(cluster, client,
     assert [client.get(job).state for job in jobs].count(wire.JOB_STATE_AVAILABLE) == len(jobs) - 1
 
 
-@pytest.mark.parametrize(
-    ("kind", "parents", "size", "why"),
-    [
-        ("program", 1, 100_000, "has no result"),
-        ("webhook", 1, 100_000, "has no result"),
-        ("program", 33, 65_000, "does not fit"),
-        ("webhook", 2, 3_000, "are 6000 bytes, the limit for a webhook is 4096"),
-    ],
-)
-def test_a_handler_that_would_miss_a_result_starts_only_after_a_retry(client, handler, tmp_path, parents, size, why):
-    (tmp_path / "go").touch()
-    job = submit(client, handler, tmp_path, after=client.submit_bulk("echo", ["x" * size] * parents))
-    discarded = client.wait(job, TIMEOUT)
-    assert (discarded.state, starts(tmp_path)) == (wire.JOB_STATE_DISCARDED, 0)
-    assert why in discarded.error
-    client.retry(job)
+def submit_after_large_results(client, handler, folder, count, size, **dependency):
+    (folder / "go").touch()
+    parents = client.submit_bulk("echo", ["x" * size] * count, suspended=True)
+    job = submit(client, handler, folder, after=[{"job": parent.id, **dependency} for parent in parents])
+    for parent in parents:
+        client.unsuspend(parent.id)
+    return job
+
+
+MISSING_RESULTS = [
+    *((kind, 1, 100_000, "has no result") for kind in KINDS),
+    *((kind, 33, 65_000, "does not fit") for kind in KINDS),
+    ("webhook", 2, 3_000, "are 6000 bytes, the limit for a webhook is 4096"),
+]
+
+
+@pytest.mark.parametrize(("kind", "parents", "size", "why"), MISSING_RESULTS)
+def test_a_job_that_reads_a_missing_result_starts_only_by_force(client, handler, tmp_path, parents, size, why):
+    job = submit_after_large_results(client, handler, tmp_path, parents, size)
+    for _ in range(2):
+        discarded = client.wait(job, TIMEOUT)
+        assert (discarded.state, starts(tmp_path)) == (wire.JOB_STATE_DISCARDED, 0)
+        assert all(part in discarded.error for part in (why, "--force", "--wait-for")), discarded.error
+        client.retry(job)
+    assert client.wait(job, TIMEOUT).state == wire.JOB_STATE_DISCARDED
+    client.retry(job, force=True)
+    assert client.wait(job, TIMEOUT).result == b"done"
+
+
+@pytest.mark.parametrize("dependency", [{"wait_only": True}, {"if_failed": "run"}], ids=["waits", "copes"])
+@pytest.mark.parametrize(("kind", "parents", "size"), [case[:3] for case in MISSING_RESULTS])
+def test_a_job_that_needs_no_result_starts_without(client, handler, tmp_path, parents, size, dependency):
+    job = submit_after_large_results(client, handler, tmp_path, parents, size, **dependency)
     assert client.wait(job, TIMEOUT).result == b"done"
 
 
 @pytest.mark.parametrize("kind", ["webhook"])
 def test_only_a_rejection_by_a_webhook_discards_its_job(client, handler):
-    jobs = {payload: submit(client, handler, payload) for payload in ("400", "401", "403", "404", "410", "broken")}
+    rejections = {"400", "410", "413", "415", "422"}
+    others = {"401", "403", "404", "405", "408", "409", "423", "429", "broken"}
+    jobs = {payload: submit(client, handler, payload) for payload in rejections | others}
     until(lambda: all(client.get(job).error for job in jobs.values()))
     discarded = {payload for payload, job in jobs.items() if client.get(job).state == wire.JOB_STATE_DISCARDED}
-    assert discarded == {"400", "410"}
+    assert discarded == rejections
     assert client.get(jobs["broken"]).error.startswith("the reply broke off")
 
 
