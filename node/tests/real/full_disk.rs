@@ -91,7 +91,7 @@ async fn a_node_starts_on_a_full_disk_and_a_purge_makes_room() {
     let (code, message) = refusal.await;
     assert_eq!(code, Code::ResourceExhausted);
     assert!(message.starts_with("no disk space for more jobs: n1 (") && message.contains("the limit is 45 MB)"));
-    assert!(message.contains("`raftdeck purge --state failed`"), "{message}");
+    assert!(message.contains("`raftdeck status` says how to free some"), "{message}");
     assert!(!reserve.exists());
 
     client.call(PurgeRequest { queue: "default".into(), ..PurgeRequest::default() }, TIMEOUT).await.unwrap();

@@ -116,6 +116,9 @@ fn a_preview_counts_what_goes_with_a_change() {
         &["time-zone: Europe/Berlin -> none", "payload is left out", "timeout is left out"],
     );
 
+    // The two dependents have failed, so retention keeps them.
+    cluster.run("submit echo --wait");
+    cluster.run("submit echo --wait");
     let mut lower = cluster.file.clone();
     lower.jobs.keep_finished = 1;
     std::fs::write(cluster.path("lower.toml"), lower.to_toml()).unwrap();

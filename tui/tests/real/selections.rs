@@ -27,6 +27,8 @@ async fn a_retry_names_expired_and_early_jobs_and_the_dependents_that_it_leaves(
     let effects = ["1 job had expired", "1 job not yet due will run early", "1 dependent job will stay cancelled"];
     let by_filter = "retry --state discarded --state cancelled --query queue:a,b";
     says(&cluster, &format!("retry {expired} {early} --dry-run"), &effects);
+    says(&cluster, &format!("{by_filter} --dry-run"), &["Skipped without --force: 1 job that had expired"]);
+    let by_filter = &format!("{by_filter} --force");
     says(&cluster, &format!("{by_filter} --dry-run"), &effects);
     assert!(!said(&cluster, &format!("{by_filter} --dependents --dry-run")).contains("stay cancelled"));
     says(&cluster, by_filter, &effects);
