@@ -115,14 +115,19 @@ def test_restored_files_belong_to_the_user_of_the_node(own_cluster: Cluster, tmp
 
 
 @pytest.mark.parametrize(
-    "work", [["submit", "echo", "--delay", "1h"], ["schedule", "add", "s", "echo", "--cron=@daily"], []]
+    "work",
+    [
+        ["submit", "echo", "--delay", "1h"],
+        ["submit", "echo", "--wait"],
+        ["schedule", "add", "s", "echo", "--cron=@daily"],
+        [],
+    ],
 )
 def test_a_restore_with_work_in_any_group_is_held_on_every_node(
     own_cluster: Cluster, tmp_path: Path, work: list[str]
 ) -> None:
     # Each group is on one node only, so most nodes do not restore the group that has the work.
     old = own_cluster.up("--nodes", "3", "--groups", "3", "--replicas", "1")
-    old.run("submit", "echo", "--wait")
     if work:
         old.run(*work)
     old.run("backup", tmp_path / "backup")

@@ -30,8 +30,8 @@ use raftdeck_admin::{
 };
 use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_replica::storage::{
-    BACKUP, Directory, Files as _, Identity, RestoreForecast, StorageError,
-    rescue::restore::{self, Restored},
+    BACKUP, Directory, Files as _, Identity, StorageError,
+    rescue::restore,
     snapshot::backup::{self, BackupError},
 };
 use raftdeck_shared::{
@@ -40,8 +40,7 @@ use raftdeck_shared::{
     task,
     wire::{BackupHeader, BackupSource},
 };
-use raftdeck_text::{count, ms, now_ms, shell_path};
-use raftdeck_types::LogTime;
+use raftdeck_text::{count, ms, shell_path};
 use serde::Serialize;
 use tempfile::NamedTempFile;
 
@@ -68,7 +67,7 @@ pub struct Restore {
     /// Restore without the TLS, retention and handlers of the cluster that was backed up
     #[arg(long)]
     drop_settings: bool,
-    /// Delete no finished job until `raftdeck release`. A backup with unfinished jobs or schedules is always held
+    /// Hold the cluster until `raftdeck release`, even if the backup has no jobs or schedules
     #[arg(long)]
     hold: bool,
 }
@@ -175,10 +174,6 @@ struct RestoreReport<'a> {
     settings: &'a [String],
     etcd: Option<&'a etcd::Converted>,
     held: bool,
-    due_jobs: u64,
-    schedules: u64,
-    expired_jobs: u64,
-    deleted_jobs: u64,
 }
 
 async fn write(checked: &Checked, hold: bool) -> Result<Outcome, Failure> {
@@ -189,9 +184,7 @@ async fn write(checked: &Checked, hold: bool) -> Result<Outcome, Failure> {
     let names: Vec<String> = plan.nodes.iter().map(|(node, _)| node.name.clone()).collect();
     let cluster = plan.file.cluster_id.clone();
     let cluster_dir = plan.cluster_dir.clone();
-    let Restored { is_held, forecasts } =
-        blocking("the state is written for each node", move || plan.execute(&backup, hold)).await?;
-    let forecast = forecasts.values().copied().fold(RestoreForecast::default(), RestoreForecast::plus);
+    let is_held = blocking("the state is written for each node", move || plan.execute(&backup, hold)).await?;
     let index = super::backup::source_index(header);
     let jobs = headers.iter().map(|header| header.jobs).sum::<u64>();
     let (gaps, mut lines) = gaps(headers);
@@ -201,9 +194,6 @@ async fn write(checked: &Checked, hold: bool) -> Result<Outcome, Failure> {
         lines +=
             &format!("\nheld: nothing is claimed, scheduled or deleted until you run `raftdeck release{dir_option}`");
     }
-    if forecast != RestoreForecast::default() {
-        lines += &forecast_line(forecast, is_held, forecasts.len() == headers.len());
-    }
     let took_ms = ms(start.elapsed());
     let nodes = count(names.len(), "node");
     let what = from_etcd.as_ref().map_or_else(|| format!("{jobs} jobs"), etcd::Converted::describe);
@@ -212,7 +202,6 @@ async fn write(checked: &Checked, hold: bool) -> Result<Outcome, Failure> {
         Some(cluster_dir) => format!("{done}; to start it: raftdeck up --dir {}{lines}", shell_path(&cluster_dir)),
         None => done + &lines,
     };
-    let RestoreForecast { due_jobs, schedules, expired_jobs, deleted_jobs } = forecast;
     let report = RestoreReport {
         cluster,
         nodes: names,
@@ -224,32 +213,8 @@ async fn write(checked: &Checked, hold: bool) -> Result<Outcome, Failure> {
         settings: notes,
         etcd: from_etcd.as_ref(),
         held: is_held,
-        due_jobs,
-        schedules,
-        expired_jobs,
-        deleted_jobs,
     };
     Ok(Outcome::new(&report, text))
-}
-
-/// Describes what the restored cluster will do as soon as it runs, such as running or deleting jobs.
-fn forecast_line(forecast: RestoreForecast, is_held: bool, has_all_groups: bool) -> String {
-    let effects = [
-        ("run", forecast.due_jobs, "job"),
-        ("follow", forecast.schedules, "schedule"),
-        ("discard", forecast.expired_jobs, "expired job"),
-        ("delete", forecast.deleted_jobs, "finished job"),
-    ];
-    let effects = effects.into_iter().filter(|(_, number, _)| *number > 0);
-    let effects =
-        Vec::from_iter(effects.map(|(verb, number, noun)| format!("{verb} {}", count(number as usize, noun))))
-            .join(", ");
-    let subject = if has_all_groups { "the cluster" } else { "the groups of this node" };
-    if is_held {
-        format!("\nonce released, {subject} will {effects}")
-    } else {
-        format!("\nonce started, {subject} will {effects}; to look first, restore elsewhere with --hold")
-    }
 }
 
 /// Copies stdin to a temporary file, because a restore reads the backup several times.
@@ -398,25 +363,19 @@ impl Plan {
     }
 
     /// Prepares all data directories or none. Writes the cluster file last, since `up` starts nothing without it.
-    fn execute(&self, backup: &Path, is_held: bool) -> Result<Restored, String> {
-        let mut all = Restored::default();
+    /// Returns whether the cluster is held.
+    fn execute(&self, backup: &Path, mut is_held: bool) -> Result<bool, String> {
         let failed = |data: &Path, error: &dyn std::fmt::Display| format!("{}: {error}", data.display());
         let founders = self.nodes.iter().map(|(node, _)| restore::founders(&self.file, node.id));
         let founders = founders.collect::<Result<Vec<_>, _>>().map_err(|refusal| refusal.to_string())?;
         let directories = self.nodes.iter().map(|(_, data)| open_new(data)).collect::<Result<Vec<_>, _>>()?;
         for (index, (node, data)) in self.nodes.iter().enumerate() {
             let identity = Identity { cluster_id: self.file.cluster_id.clone(), node: node.id };
-            let finished_bytes_max = settings::finished_bytes_max(&self.file, node, data);
-            let start =
-                restore::Start { is_held, keep: self.file.jobs.clone(), now: LogTime(now_ms()), finished_bytes_max };
             let restored = File::open(backup)
                 .map_err(Into::into)
-                .and_then(|file| restore::restore(&directories[index], &identity, &founders[index], file, &start));
+                .and_then(|file| restore::restore(&directories[index], &identity, &founders[index], file, is_held));
             match restored {
-                Ok(Restored { is_held, forecasts }) => {
-                    all.is_held = is_held;
-                    all.forecasts.extend(forecasts);
-                }
+                Ok(held) => is_held = held,
                 Err(error) => {
                     directories[..index].iter().for_each(Directory::clear);
                     return Err(failed(data, &error));
@@ -428,9 +387,11 @@ impl Plan {
         }
         match &self.cluster_dir {
             Some(dir) if ClusterDirectory::open(dir).map_or(true, |cluster_dir| cluster_dir.file != self.file) => {
-                ClusterDirectory::create(dir, &self.file).map(|_| all).map_err(|e| failed(&dir.join(CLUSTER_FILE), &e))
+                ClusterDirectory::create(dir, &self.file)
+                    .map(|_| is_held)
+                    .map_err(|e| failed(&dir.join(CLUSTER_FILE), &e))
             }
-            Some(_) | None => Ok(all),
+            Some(_) | None => Ok(is_held),
         }
     }
 }

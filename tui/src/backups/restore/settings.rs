@@ -1,14 +1,12 @@
 //! Carries the settings of a backed-up cluster over to a new one, and detects important settings that would be lost.
 
-use std::{collections::BTreeSet, fmt, path::Path};
+use std::{collections::BTreeSet, fmt};
 
 use raftdeck_admin::{certificates, launch::ports};
-use raftdeck_platform::resources::{free_space, memory};
-use raftdeck_replica::config::ConfigSources;
 use raftdeck_shared::{
-    cluster::{ClusterFile, Handler, JobSettings, NodeEntry, RetentionScope, Text, Timing, TlsSettings, origin_of},
+    cluster::{ClusterFile, Handler, JobSettings, RetentionScope, Text, Timing, TlsSettings, origin_of},
     plain::plain,
-    wire::{BackupHeader, MB},
+    wire::BackupHeader,
 };
 use raftdeck_text::{count, shell_line};
 
@@ -143,21 +141,6 @@ fn retention(jobs: &JobSettings, queue: Option<&String>) -> [(&'static str, u64)
         ("keep_finished", per_queue.keep_finished.unwrap_or(jobs.keep_finished)),
         ("keep_finished_days", per_queue.keep_finished_days.unwrap_or(jobs.keep_finished_days).into()),
     ]
-}
-
-/// Returns the disk space that a node allows for the finished jobs of one group.
-pub(super) fn finished_bytes_max(file: &ClusterFile, node: &NodeEntry, data: &Path) -> Option<u64> {
-    let budget = memory::budget(file);
-    let node_bytes = match file.jobs.keep_finished_mb {
-        Some(mb) => mb.saturating_mul(MB),
-        None => ConfigSources::finished_bytes_of_disk(
-            file,
-            node,
-            free_space::usable_bytes(data, &file.disk)?,
-            budget.all_logs_bytes_max(),
-        ),
-    };
-    Some(node_bytes / budget.replicas_with_jobs())
 }
 
 /// Describes the new settings for the operator. Lists every handler, because nodes will run whatever the backup says.

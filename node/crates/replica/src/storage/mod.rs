@@ -61,7 +61,6 @@ pub use self::{
         store::{LoadedLog, LogStore},
         tail::Tail,
     },
-    rescue::forecast::RestoreForecast,
     sqlite::{DatabaseSize, SQLITE_BUILD, STATE_CACHE_BYTES_MAX},
     startup::{
         generation::advance_generation,

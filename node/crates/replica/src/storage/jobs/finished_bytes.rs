@@ -279,24 +279,6 @@ pub(crate) fn expired(
     Ok(expired)
 }
 
-/// Estimates how many jobs a new limit would delete from a database that had no limit.
-pub(crate) fn count_over_limit(conn: &Connection, keep: &JobSettings, bytes_max: u64) -> rusqlite::Result<u64> {
-    if DatabaseSize::of(conn)?.used_bytes <= bytes_max {
-        return Ok(0);
-    }
-    let covered = covered_jobs(keep);
-    let mut bytes = 0;
-    let mut jobs = 0;
-    scan(conn, [0, i64::MAX], Order::NewestFirst, |job| {
-        if job.is_in(&covered) {
-            bytes += job.bytes;
-            jobs += u64::from(bytes > bytes_max - bytes_max / 100 * HEADROOM_PERCENT);
-        }
-        ControlFlow::Continue(())
-    })?;
-    Ok(if bytes > bytes_max { jobs } else { 0 })
-}
-
 /// Returns the first position of the newest jobs that together take `bytes_min`, up to [`NEWEST_JOBS_MAX`] jobs.
 fn first_of_newest(conn: &Connection, bytes_min: u64) -> rusqlite::Result<i64> {
     let mut first_seq = 0;

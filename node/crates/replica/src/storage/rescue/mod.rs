@@ -1,6 +1,5 @@
 //! Ways to get data back: repairing a record, salvaging corrupt files, recovering a group, and restoring a backup.
 
-pub(super) mod forecast;
 pub mod merge;
 pub mod recovery;
 pub mod repair;

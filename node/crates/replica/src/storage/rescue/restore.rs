@@ -8,18 +8,14 @@
 //!
 //! No node starts on the directory of an unfinished restore. The next restore empties it.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    io::Read,
-};
+use std::{collections::BTreeSet, io::Read};
 
 use raftdeck_placement::Refusal;
 use raftdeck_raft::{Damage, GroupId, HardState, Index, LogStart, Membership, NodeId, Term, Write, WriteSeq};
 use raftdeck_shared::{
-    cluster::{ClusterFile, ClusterSettings, JobSettings, RetentionScope},
+    cluster::{ClusterFile, ClusterSettings, RetentionScope},
     wire::{BackupHeader, BackupSource},
 };
-use raftdeck_types::LogTime;
 
 use super::{
     salvage::{Goal, Losses, Salvage, Salvaged, Scope},
@@ -29,7 +25,7 @@ use crate::{
     first_table::first_table,
     group::{bootstrap, recovery},
     storage::{
-        GroupFiles, INSTALLING, Identity, LOG, RESTORING, RestoreForecast, RestoredFrom, STATE, Tail,
+        GroupFiles, INSTALLING, Identity, LOG, RESTORING, RestoredFrom, STATE, Tail,
         damaged_files::{copy, remove, zero_unreadable_blocks},
         directory::Directory,
         error::StorageError,
@@ -54,27 +50,6 @@ use crate::{
 
 /// How many indexes a restore skips. This is more than a cluster uses in a week.
 pub const SKIPPED: u64 = 1_000_000_000;
-
-/// How a restored cluster is to start.
-#[derive(Clone, Debug, Default)]
-pub struct Start {
-    /// Whether the cluster starts *on hold*: no job runs or expires until an operator releases the hold. It always does
-    /// if the backup has unfinished jobs or schedules, since the old cluster may have run those, or may still do so.
-    pub is_held: bool,
-    /// The retention settings and the time for the [`RestoreForecast`].
-    pub keep: JobSettings,
-    pub now: LogTime,
-    /// The size limit for one group's finished jobs, from `keep_finished_mb` or else from the disk size.
-    pub finished_bytes_max: Option<u64>,
-}
-
-/// How a restored node will start.
-#[derive(Clone, Debug, Default)]
-pub struct Restored {
-    pub is_held: bool,
-    /// The forecast for each of its groups.
-    pub forecasts: BTreeMap<GroupId, RestoreForecast>,
-}
 
 /// A summary of the data directory of a cluster's only surviving node.
 #[derive(Clone, Debug)]
@@ -108,6 +83,9 @@ pub fn founders(cluster: &ClusterFile, node: NodeId) -> Result<Vec<Membership>, 
 /// Prepares a new directory for one of the [`founders`] of a new cluster. All founders must restore the same backup.
 /// The backup must have as many groups as the new cluster, unless it was made from an etcd snapshot.
 ///
+/// Returns whether the cluster starts *on hold*: no job runs, expires or is deleted until an operator releases it. It
+/// does with `hold`, and if the backup has jobs or schedules.
+///
 /// # Errors
 /// The directory has data, the backup is damaged, or the disk fails. What was written is removed.
 pub fn restore(
@@ -115,8 +93,8 @@ pub fn restore(
     identity: &Identity,
     founders: &[Membership],
     file: impl Read,
-    start: &Start,
-) -> Result<Restored, BackupError> {
+    hold: bool,
+) -> Result<bool, BackupError> {
     if !directory.is_new()? {
         return Err(BackupError::NotNew);
     }
@@ -126,7 +104,7 @@ pub fn restore(
     directory.remove_data();
     drop(lock);
     let opened = open_for_restore(directory, founders.len(), identity, usize::MAX)?;
-    let restored = restore_groups(directory, opened, founders, file, start).inspect_err(|_| directory.clear())?;
+    let restored = restore_groups(directory, opened, founders, file, hold).inspect_err(|_| directory.clear())?;
     directory.remove(RESTORING).map_err(io)?;
     Ok(restored)
 }
@@ -137,31 +115,25 @@ fn restore_groups(
     mut opened: OpenedNode,
     founders: &[Membership],
     file: impl Read,
-    start: &Start,
-) -> Result<Restored, BackupError> {
+    hold: bool,
+) -> Result<bool, BackupError> {
     let members = |group: GroupId| founders.get(group.position()).filter(|members| !members.voters.is_empty());
-    let (headers, is_held) = unpack(files, file, start.is_held, |group| members(group).is_some())?;
+    let (headers, is_held) = unpack(files, file, hold, |group| members(group).is_some())?;
     RestoredFrom::new(&headers, is_held).write(files)?;
     if headers[0].source() == BackupSource::Etcd {
         // Skip no ids: clients rely on etcd's revisions, and know none of our ids. Other groups bootstrap as usual.
         let term = install_backup_state(&GroupFiles { files, group: GroupId::FIRST }, &mut opened.groups[0])?;
         recovery::set_hold(&mut opened.groups[0].machine, is_held);
         begin_at_state(&mut opened, GroupId::FIRST, term, founders[0].clone())?;
-        return Ok(Restored { is_held, forecasts: BTreeMap::new() });
+        return Ok(is_held);
     }
     let indexes: Vec<u64> = headers.iter().map(|header| header.index).collect();
-    let mut forecasts = BTreeMap::new();
     // Group 1 comes last, because the cluster cannot start without it.
     for group in (1..=founders.len() as u64).rev().map(GroupId) {
         let Some(members) = members(group) else { continue };
         restore_group(&GroupFiles { files, group }, &mut opened, (group, &indexes), members.clone(), is_held)?;
-        let own = &opened.groups[group.position()];
-        forecasts.insert(
-            group,
-            RestoreForecast::of(&own.state, &own.machine, &start.keep, start.finished_bytes_max, start.now)?,
-        );
     }
-    Ok(Restored { is_held, forecasts })
+    Ok(is_held)
 }
 
 /// Writes the database of each of our own groups to its file [`INSTALLING`]. Returns the headers, and whether the

@@ -190,7 +190,7 @@ pub(crate) struct Checked {
     pub(crate) applied: Index,
     pub(crate) voters: usize,
     pub(crate) users: usize,
-    /// Whether there are unfinished jobs or schedules.
+    /// Whether there are jobs or schedules.
     pub(crate) has_work: bool,
     pub(crate) log_format: LogFormat,
 }
@@ -201,7 +201,8 @@ pub(crate) fn check(conn: &Connection) -> Result<Checked, StorageError> {
     let live = check_records(conn)?;
     let Some(Head { applied, position, meta, .. }) = read_head(conn)? else { return Ok(Checked::default()) };
     let mut machine = Machine::new();
-    let mut has_work = !live.is_empty();
+    let has_finished = conn.value("select exists (select 1 from finished)").map_err(StorageError::sqlite(STATE))?;
+    let mut has_work = !live.is_empty() || has_finished;
     for table in machine.tables() {
         let is_schedules = table.schema().table == SCHEDULE_TABLE;
         read_table(conn, table, |table, key, record| {

@@ -4,12 +4,11 @@ use std::fs;
 
 use raftdeck_raft::{Index, Membership, NodeId, Term};
 use raftdeck_replica::storage::{
-    Directory, Identity, Opened, RestoreForecast, StorageError,
-    rescue::restore::{self, SKIPPED, Start, recover, survey},
+    Directory, Identity, Opened, StorageError,
+    rescue::restore::{self, SKIPPED, recover, survey},
     snapshot::backup::{self, BackupError},
 };
 use raftdeck_shared::wire::BackupHeader;
-use raftdeck_types::LogTime;
 
 use crate::home::{Home, append, damage, entries, finish_jobs, persist, with_entries, write};
 
@@ -90,13 +89,7 @@ fn all_founders_begin_with_the_state_of_a_backup() {
         let home = Home::new();
         let directory = Directory::open(&home.data()).unwrap();
         let restore = |file: &[u8]| {
-            restore::restore(
-                &directory,
-                &in_cluster("new", node),
-                std::slice::from_ref(&founders),
-                file,
-                &Start::default(),
-            )
+            restore::restore(&directory, &in_cluster("new", node), std::slice::from_ref(&founders), file, false)
         };
         let mut corrupt = file.clone();
         *corrupt.last_mut().unwrap() ^= 1;
@@ -104,14 +97,8 @@ fn all_founders_begin_with_the_state_of_a_backup() {
         assert_eq!(fs::read_dir(home.0.path()).unwrap().count(), 0, "a failure leaves nothing");
 
         let directory = Directory::open(&home.data()).unwrap();
-        restore::restore(
-            &directory,
-            &in_cluster("new", node),
-            std::slice::from_ref(&founders),
-            &file[..],
-            &Start::default(),
-        )
-        .unwrap();
+        restore::restore(&directory, &in_cluster("new", node), std::slice::from_ref(&founders), &file[..], false)
+            .unwrap();
         let opened = open(&home, "new", node).unwrap();
         let begin = &opened.found.start;
         // The backup has unfinished jobs, so one more entry puts the cluster on hold.
@@ -122,13 +109,8 @@ fn all_founders_begin_with_the_state_of_a_backup() {
         assert!(opened.machine.service().jobs.live().eq(old.machine.service().jobs.live()));
         hashes.push(opened.machine.state_hash());
         drop(opened);
-        let again = restore::restore(
-            &directory,
-            &in_cluster("new", node),
-            std::slice::from_ref(&founders),
-            &file[..],
-            &Start::default(),
-        );
+        let again =
+            restore::restore(&directory, &in_cluster("new", node), std::slice::from_ref(&founders), &file[..], false);
         assert_eq!(again.unwrap_err().to_string(), "the data directory is not new");
     }
     assert_eq!(hashes[0], hashes[1]);
@@ -194,7 +176,7 @@ fn no_node_starts_after_an_interrupted_restore_and_the_next_one_succeeds() {
             &in_cluster("new", 1),
             &[Membership::from_voters([NodeId(1)])],
             file,
-            &Start::default(),
+            false,
         )
     };
     assert!(std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| restore(&mut Killed))).is_err());
@@ -204,29 +186,14 @@ fn no_node_starts_after_an_interrupted_restore_and_the_next_one_succeeds() {
 }
 
 #[test]
-fn a_restore_tells_what_will_run_and_expire_and_is_held_for_that() {
+fn a_restore_is_held_if_it_has_jobs_even_finished_ones() {
     let (home, mut old) = with_entries(0);
     finish_jobs(&mut old, 3);
-    persist(&mut old, 6, 3);
     let (_, file) = backup_of(&home, &old);
-    for (days, finished_bytes_max, deleted_jobs, is_held) in
-        [(6, None, 0, false), (6, Some(1), 3, false), (8, None, 3, true)]
-    {
-        let new = Home::new();
-        let mut start = Start { is_held, now: LogTime(days * 86_400_000), finished_bytes_max, ..Start::default() };
-        start.keep.keep_finished_mb = Some(1);
-        let directory = Directory::open(&new.data()).unwrap();
-        let forecasts = restore::restore(
-            &directory,
-            &in_cluster("new", 1),
-            &[Membership::from_voters([NodeId(1)])],
-            &file[..],
-            &start,
-        );
-        assert_eq!(
-            Vec::from_iter(forecasts.unwrap().forecasts.into_values()),
-            [RestoreForecast { due_jobs: 5, deleted_jobs, ..RestoreForecast::default() }]
-        );
-        assert!(open(&new, "new", 1).unwrap().machine.service().placement.is_held());
-    }
+    assert_eq!(old.machine.service().jobs.live_count(), 0);
+    let new = Home::new();
+    let members = [Membership::from_voters([NodeId(1)])];
+    let directory = Directory::open(&new.data()).unwrap();
+    assert!(restore::restore(&directory, &in_cluster("new", 1), &members, &file[..], false).unwrap());
+    assert!(open(&new, "new", 1).unwrap().machine.service().placement.is_held());
 }
