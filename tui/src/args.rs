@@ -125,7 +125,8 @@ static FIRST: &[Verb] = &[
 
 /// The commands that come after [`basic_verbs::VERBS`] in the console's command palette and in completions.
 static LATER: &[Verb] = &[
-    Verb::of::<backup::Backup>("backup", "Back up a running cluster's jobs, keys and users to a file"),
+    Verb::of::<backup::Backup>("backup", "Back up a running cluster's jobs, keys and users to a file")
+        .with_free_name("backups"),
     Verb::change::<restore::Restore>(
         "restore",
         "Restore a backup's jobs, keys and users into a new cluster; `up` then starts it",
@@ -193,7 +194,8 @@ static LATER: &[Verb] = &[
         "Make nodes read their handlers and certificates again, without a restart",
     ),
     Verb::of::<faults::list::Faults>("faults", "List active and past faults, with their effect"),
-    Verb::of::<console::Record>("record", "Record cluster activity to a file (Ctrl-C stops)"),
+    Verb::of::<console::Record>("record", "Record cluster activity to a file (Ctrl-C stops)")
+        .with_free_name("replay FILE"),
     Verb::of::<WithConsole<console::Replay>>("replay", "Replay a recording: pause, step, slow motion"),
     Verb::change::<WithConsole<scenario::RunScenario>>(
         "scenario",

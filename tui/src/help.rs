@@ -87,9 +87,21 @@ const COMMON: [(&str, &str); 11] = [
 ];
 
 /// Ambiguous words that users may try as commands, and the advice we give for each.
-const ADVICE: [(&[&str], &str); 2] = [
+const ADVICE: [(&[&str], &str); 4] = [
     (&["stop", "crash"], "`raftdeck kill NODE` ends one node, and `raftdeck down` stops all local nodes"),
     (&["start"], "`raftdeck restart NODE` starts one local node, and `raftdeck up` all"),
+    (&["delay", "latency"], "`raftdeck link` delays messages, and `raftdeck submit --delay` a job"),
+    (&["health"], "`raftdeck status` shows the health of the cluster"),
+];
+
+/// Nouns that other programs put before a verb, as in `queue pause`, each with the command that lists such things.
+const NOUNS: [(&str, &str); 6] = [
+    ("queue", "queues"),
+    ("job", "jobs"),
+    ("member", "members"),
+    ("node", "nodes"),
+    ("worker", "workers"),
+    ("cluster", "status"),
 ];
 
 const OTHER: &str = "Other commands";
@@ -133,7 +145,10 @@ pub fn parser(mut words: impl Iterator<Item = String>) -> clap::Command {
 }
 
 /// Turns a parse error into a one-line message.
-pub fn error_message(error: &clap::Error) -> String {
+pub fn error_message(error: &clap::Error, words: &[String]) -> String {
+    if let Some(tip) = tip_for_noun(error, words) {
+        return tip;
+    }
     let word = error.get(ContextKind::InvalidSubcommand).map(ToString::to_string).unwrap_or_default();
     // For a missing subcommand, `word` is the command that lacks it.
     if error.kind() == ErrorKind::MissingSubcommand && word.ends_with(" keys") {
@@ -145,9 +160,50 @@ pub fn error_message(error: &clap::Error) -> String {
     }
 }
 
+/// Names the real command if the error is about a noun that comes before a verb, or about that verb.
+fn tip_for_noun(error: &clap::Error, words: &[String]) -> Option<String> {
+    let kinds = [ContextKind::InvalidSubcommand, ContextKind::InvalidValue, ContextKind::InvalidArg];
+    let refused = Vec::from_iter(kinds.into_iter().filter_map(|kind| error.get(kind)).map(ToString::to_string));
+    // The error may also be about the word after the verb, as in `job cancel 1`.
+    let is_refused = |place: usize| words[place..].iter().take(3).any(|word| refused.contains(word));
+    words.windows(2).enumerate().filter(|(place, _)| is_refused(*place)).find_map(|(_, pair)| {
+        let (_, list) = NOUNS.iter().find(|(noun, list)| pair[0] == *noun || pair[0] == *list)?;
+        let verb = if pair[1] == "list" { list } else { crate::args::verbs().named(&pair[1])?.name };
+        Some(format!("there is no command `{} {}`: use `raftdeck {verb}`", pair[0], pair[1]))
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn refusal(line: &str) -> Option<String> {
+        let words = Vec::from_iter(line.split(' ').map(str::to_owned));
+        let matches = Cli::command().try_get_matches_from(["raftdeck"].into_iter().chain(line.split(' ')));
+        let command = matches.and_then(|matches| crate::args::verbs().command(&matches, line.contains(" -- ")));
+        command.err().map(|error| error_message(&error, &words))
+    }
+
+    #[test]
+    fn a_wrong_guess_gets_the_real_command() {
+        for (guess, real) in [
+            ("queue pause mail", "`raftdeck pause`"),
+            ("--dir d job cancel 1", "`raftdeck cancel`"),
+            ("member add n4", "`raftdeck add`"),
+            ("jobs list", "`raftdeck jobs`"),
+            ("delay n1 n2", "`raftdeck link`"),
+            ("health", "`raftdeck status`"),
+            ("backup list", "`raftdeck backups`"),
+            ("pause all", "`pause -- all`"),
+            ("limit show --running 1", "`raftdeck limits`"),
+        ] {
+            let refusal = refusal(guess).unwrap_or_default();
+            assert!(refusal.contains(real), "{guess}: {refusal}");
+        }
+        for line in ["backup ./list", "pause -- all", "submit echo list", "keys get list"] {
+            assert_eq!(refusal(line), None);
+        }
+    }
 
     #[test]
     fn the_short_help_fits_one_screen_and_names_real_commands() {

@@ -49,21 +49,23 @@ pub fn main() -> ExitCode {
     if raftdeck_shared::system::HAS_FEW_OPEN_FILES {
         let _ = raftdeck_shared::system::raise_open_files_limit(); // Most commands work without it.
     }
-    let words = std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned());
+    let words = Vec::from_iter(std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned()));
+    let has_separator = words.iter().any(|word| word == "--");
     let verbs = args::verbs();
-    let parsed = help::parser(words).try_get_matches();
-    let done = match parsed.and_then(|given| Ok((Cli::from_arg_matches(&given)?, verbs.command(&given)?))) {
-        Ok((mut cli, command)) => {
-            cli.console_args.verbs = verbs;
-            run(cli, command.as_ref())
-        }
-        Err(error) if matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayVersion) => {
-            // Ignore a closed pipe, as in `raftdeck --help | head`.
-            let _ = error.print();
-            Ok(())
-        }
-        Err(error) => Err(Failure::Usage(help::error_message(&error))),
-    };
+    let parsed = help::parser(words.iter().cloned()).try_get_matches();
+    let done =
+        match parsed.and_then(|given| Ok((Cli::from_arg_matches(&given)?, verbs.command(&given, has_separator)?))) {
+            Ok((mut cli, command)) => {
+                cli.console_args.verbs = verbs;
+                run(cli, command.as_ref())
+            }
+            Err(error) if matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayVersion) => {
+                // Ignore a closed pipe, as in `raftdeck --help | head`.
+                let _ = error.print();
+                Ok(())
+            }
+            Err(error) => Err(Failure::Usage(help::error_message(&error, &words))),
+        };
     match done {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => failure.report(),

@@ -2,6 +2,8 @@
 //!
 //! This crate uses no clock, I/O or source of randomness, so the state machines can use all of it.
 
+#[doc(hidden)]
+pub mod command_words;
 pub mod duration;
 pub mod histogram;
 mod job_ids;

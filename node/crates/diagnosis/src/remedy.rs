@@ -99,9 +99,9 @@ fn words(words: &[&str]) -> Vec<String> {
     words.iter().map(|word| (*word).to_owned()).collect()
 }
 
-/// Appends a name to a command, after `--` if the name could be mistaken for an option.
+/// Appends a name to a command, after `--` if the name could be mistaken for an option or a subcommand.
 fn with_name(verb: &[&str], name: &str) -> Vec<String> {
-    let separator = if name.starts_with('-') { &["--"][..] } else { &[] };
+    let separator = if raftdeck_types::command_words::needs_separator(name) { &["--"][..] } else { &[] };
     words(&[verb, separator, &[name]].concat())
 }
 

@@ -24,20 +24,24 @@ pub static VERBS: &[Verb] = &[
         "Keep waiting jobs from starting, e.g. `suspend 17` or `suspend --handler mail`",
     ),
     Verb::on_rows::<change_job::Unsuspend>("unsuspend", "Let suspended jobs start"),
-    Verb::on_rows::<quiet::Quiet>("quiet", "Give a worker no new jobs; running jobs finish"),
-    Verb::on_rows::<pause::Pause>("pause", "Pause a queue: running jobs finish, no new ones start"),
-    Verb::on_rows::<pause::Resume>("resume", "Resume a paused queue"),
+    Verb::on_rows::<quiet::Quiet>("quiet", "Give a worker no new jobs; running jobs finish").with_free_name("workers"),
+    Verb::on_rows::<pause::Pause>("pause", "Pause a queue: running jobs finish, no new ones start")
+        .with_free_name("queues"),
+    Verb::on_rows::<pause::Resume>("resume", "Resume a paused queue").with_free_name("queues"),
     Verb::on_rows::<limit::Limit>(
         "limit",
         "Limit how many jobs of a queue run, start or wait, e.g. `limit mail --merge --rate 100/1m`",
-    ),
-    Verb::change::<event::Event>("event", "Unblock the jobs that wait for an event"),
+    )
+    .with_free_name("limits"),
+    Verb::change::<event::Event>("event", "Unblock the jobs that wait for an event")
+        .with_free_name("jobs --state blocked"),
     Verb::on_rows::<purge::Purge>(
         "purge",
         "Delete finished jobs, e.g. `purge --queue mail --state completed --older-than 1h`",
     ),
     Verb::on_rows::<restart::Restart>("restart", "Restart one local node"),
-    Verb::change::<add::Add>("add", "Add a node: start one here, or join one that is already running"),
+    Verb::change::<add::Add>("add", "Add a node: start one here, or join one that is already running")
+        .with_free_name("members"),
     Verb::on_rows::<remove::Remove>("remove", "Remove a node from the cluster"),
     Verb::on_rows::<transfer::Transfer>("transfer", "Move leadership to another node"),
     Verb::on_rows::<drain::Drain>("drain", "Move all replicas off a node, in a cluster with several groups"),

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use clap::{Arg, ArgAction, ArgMatches};
+use clap::{Arg, ArgAction, ArgMatches, error::ErrorKind};
+use raftdeck_types::command_words::COMMAND_WORDS;
 
 use super::{
     change::Change,
@@ -31,6 +32,8 @@ pub struct Verb {
     pub shown: Shown,
     help: &'static str,
     alias: Option<&'static str>,
+    /// Set if the first argument is a name that need not exist: the command that lists such things.
+    listed_by: Option<&'static str>,
     add_arguments: fn(clap::Command) -> clap::Command,
     pub(crate) value: Parse,
     pub(crate) for_rows: Option<Build>,
@@ -48,6 +51,7 @@ impl Verb {
             shown: C::SHOWN,
             help,
             alias: None,
+            listed_by: None,
             add_arguments: C::augment_args,
             value: |matches| Ok(Value::Read(Arc::new(C::from_arg_matches(matches)?))),
             for_rows: None,
@@ -65,6 +69,7 @@ impl Verb {
             shown: C::SHOWN,
             help,
             alias: None,
+            listed_by: None,
             add_arguments: C::augment_args,
             value: |matches| Ok(Value::Change(Arc::new(C::from_arg_matches(matches)?))),
             for_rows: None,
@@ -84,6 +89,27 @@ impl Verb {
     /// Adds an alias for the last word of the name.
     pub const fn alias(self, alias: &'static str) -> Verb {
         Verb { alias: Some(alias), ..self }
+    }
+
+    /// Declares that the first argument is a free name. `listed_by` is the command to suggest for `VERB list`.
+    pub const fn with_free_name(self, listed_by: &'static str) -> Verb {
+        Verb { listed_by: Some(listed_by), ..self }
+    }
+
+    /// Refuses a subcommand's word in the place of a free name, unless `--` comes before it.
+    pub(crate) fn check_name(&self, matches: &ArgMatches, has_separator: bool) -> Result<(), clap::Error> {
+        let Some(listed_by) = self.listed_by.filter(|_| !has_separator) else { return Ok(()) };
+        let parser = self.parser();
+        let given = parser.get_positionals().next().and_then(|first| matches.get_raw(first.get_id().as_str())?.next());
+        let Some(word) = COMMAND_WORDS.into_iter().find(|word| given.is_some_and(|given| given == *word)) else {
+            return Ok(());
+        };
+        let name = self.name;
+        let message = format!(
+            "{name} has no subcommand {word}: see `raftdeck {listed_by}` or `raftdeck help {name}`; \
+             if {word} is a name, write `{name} -- {word}`, with any options before the --"
+        );
+        Err(clap::Error::raw(ErrorKind::ValueValidation, message))
     }
 
     pub fn changes_cluster(&self) -> bool {

@@ -71,13 +71,16 @@ impl Verbs {
     }
 
     /// Builds the command from the matches of a parser that uses [`Verbs::subcommands`], if a command was given.
-    pub fn command(&self, mut matches: &ArgMatches) -> Result<Option<Command>, clap::Error> {
+    /// `has_separator` tells whether the line has the word `--`.
+    pub fn command(&self, mut matches: &ArgMatches, has_separator: bool) -> Result<Option<Command>, clap::Error> {
         let mut path = Vec::new();
         while let Some((word, inner)) = matches.subcommand() {
             path.push(word);
             matches = inner;
         }
-        self.named(&path.join(" ")).map(|verb| Command::new(verb, matches)).transpose()
+        let Some(verb) = self.named(&path.join(" ")) else { return Ok(None) };
+        verb.check_name(matches, has_separator)?;
+        Command::new(verb, matches).map(Some)
     }
 
     fn parser(&self) -> &clap::Command {
@@ -129,7 +132,9 @@ impl Verbs {
         }
         let matches = matches.as_ref().map_err(usage_line)?;
         let matches = second.map_or(matches, |(_, inner)| inner);
-        let command = Command::new(verb.ok_or_else(unknown)?, matches).map_err(|error| usage_line(&error))?;
+        let verb = verb.ok_or_else(unknown)?;
+        let command = verb.check_name(matches, words.contains(&"--")).and_then(|()| Command::new(verb, matches));
+        let command = command.map_err(|error| usage_line(&error))?;
         Ok(if command.verb.runs == Runs::InChild { command.as_typed(words) } else { command })
     }
 }

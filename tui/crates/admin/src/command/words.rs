@@ -4,10 +4,10 @@ use clap::{Arg, ArgAction, ArgMatches, parser::ValueSource};
 
 use super::verb::Verb;
 
-/// Joins values and options, adding `--` if a value could otherwise be mistaken for an option.
+/// Joins values and options, adding `--` if a value could otherwise be mistaken for an option or a subcommand.
 pub fn arguments(values: &[impl AsRef<str>], options: &[&str]) -> Vec<String> {
     let values = Vec::from_iter(values.iter().map(|value| value.as_ref()));
-    let words = if values.iter().any(|value| value.starts_with('-')) {
+    let words = if values.iter().any(|value| raftdeck_types::command_words::needs_separator(value)) {
         [options, &["--"], &values].concat()
     } else {
         [&values[..], options].concat()
