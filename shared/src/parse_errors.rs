@@ -7,8 +7,37 @@ pub fn of_toml(text: &str, error: &toml::de::Error) -> String {
         let start = text.get(..span.start)?.rfind('\n').map_or(0, |end| end + 1);
         text[start..].lines().next()
     });
-    line.and_then(invisible_character)
-        .unwrap_or_else(|| without_rust_types(&error.message().trim().replace('\n', ", "), "a table"))
+    line.and_then(invisible_character).unwrap_or_else(|| {
+        let message = without_rust_types(&error.message().trim().replace('\n', ", "), "a table");
+        let syntax = error.span().filter(|_| text.parse::<toml::Table>().is_err());
+        // A line that is only a word, such as a fence, is refused at its end.
+        let start = syntax.map(|span| {
+            if span.is_empty() && line.is_some_and(is_fence) {
+                text[..span.start].rfind('\n').map_or(0, |end| end + 1)
+            } else {
+                span.start
+            }
+        });
+        message + &start.map(|start| character_at(text, start)).unwrap_or_default()
+    })
+}
+
+fn is_fence(line: &str) -> bool {
+    line.starts_with("```") || line.starts_with("~~~")
+}
+
+/// Names the character at which a parser has failed, as the end of a message. A letter or digit may be part of a
+/// secret, and is no surprise, so it gives an empty text.
+#[must_use]
+pub fn character_at(text: &str, offset: usize) -> String {
+    let character = text[text.floor_char_boundary(offset)..].chars().next();
+    match character.filter(|character| !character.is_alphanumeric() && *character != '\n') {
+        Some(character) => {
+            let shown = crate::plain::escaped(character.to_string().as_bytes());
+            format!("; found {shown} (U+{:04X})", u32::from(character))
+        }
+        None => String::new(),
+    }
 }
 
 /// Explains the error if a JSON body starts with a comment or code fence, as happens when copying from a web page.
@@ -82,6 +111,16 @@ mod tests {
     use proptest::proptest;
 
     use super::*;
+
+    #[test]
+    fn a_syntax_error_names_its_character_and_no_secret() {
+        let message = |text: &str| of_toml(text, &text.parse::<toml::Table>().unwrap_err());
+        for (text, code) in [("a = “hunter2”", "U+201C"), ("```toml\na = 1\n```", "U+0060"), ("a = 1\n```\n", "U+0060")]
+        {
+            assert!(message(text).contains(code) && !message(text).contains("hunter"), "{}", message(text));
+        }
+        assert!(!message("a = hunter2").contains("found"));
+    }
 
     proptest! {
         #[test]

@@ -147,6 +147,7 @@ async fn run(target: &Target, args: &Backup, out: &Out) -> Result<Outcome, Failu
         complete: gaps.is_empty(),
         incomplete_groups: gaps,
     };
+    let path = plain(&path);
     let text = match groups {
         0 => format!(
             "{path}: {jobs} jobs as of log index {index}, {bytes} bytes, copied from {node} in {took_ms} ms{lines}"

@@ -16,7 +16,7 @@ use axum::{
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use raftdeck_shared::{
-    parse_errors::{invisible_character, text_before_json, without_rust_types},
+    parse_errors::{character_at, invisible_character, text_before_json, without_rust_types},
     plain::shown,
     task, text_file,
 };
@@ -180,10 +180,23 @@ pub(crate) fn from_json<T: DeserializeOwned>(body: &[u8]) -> Result<T, Error> {
 
 fn parse_json<T: DeserializeOwned>(body: &[u8]) -> Result<T, Error> {
     let mut json = serde_json::Deserializer::from_slice(body);
-    let input = serde_path_to_error::deserialize(&mut json)
-        .map_err(|error| invisible_cause(body, error.inner()).unwrap_or_else(|| malformed(&error)))?;
-    json.end().map_err(|error| Error::new(StatusCode::BAD_REQUEST, error.to_string()))?;
+    let input = serde_path_to_error::deserialize(&mut json).map_err(|error| {
+        invisible_cause(body, error.inner()).unwrap_or_else(|| with_character(malformed(&error), body, error.inner()))
+    })?;
+    json.end().map_err(|error| with_character(Error::new(StatusCode::BAD_REQUEST, error.to_string()), body, &error))?;
     Ok(input)
+}
+
+/// Adds the character of a syntax error to its message.
+fn with_character(mut refusal: Error, body: &[u8], error: &serde_json::Error) -> Error {
+    let line = str::from_utf8(body).ok().and_then(|text| text.split('\n').nth(error.line().checked_sub(1)?));
+    if let Some(line) = line.filter(|_| error.is_syntax()) {
+        let offset = line.floor_char_boundary(error.column().saturating_sub(1));
+        // The parser skips a carriage return, and fails at what its writer took for the next line.
+        let after_return = usize::from(line[..offset].ends_with('\r'));
+        refusal.error += &character_at(line, offset - after_return);
+    }
+    refusal
 }
 
 /// Explains a syntax error that may be caused by an invisible character.

@@ -108,7 +108,10 @@ async fn run(target: &Target, args: &Doctor) -> Result<Outcome, Failure> {
     files.extend(outputs);
     let report = |files| Report { files, problems: findings, sqlite: builds };
     if is_printed {
-        let sections = Vec::from_iter(files.iter().map(|(name, text)| format!("==> {name} <==\n{text}")));
+        let safe = |text: &str| {
+            String::from_iter(text.lines().map(|line| raftdeck_shared::plain::escaped(line.as_bytes()) + "\n"))
+        };
+        let sections = Vec::from_iter(files.iter().map(|(name, text)| format!("==> {name} <==\n{}", safe(text))));
         return Ok(Outcome::new(
             &report(Files::Printed { contents: files.into_iter().collect() }),
             sections.join("\n"),
