@@ -40,6 +40,11 @@ pub enum BulkError {
     EmptyQuery,
     #[error("{state} jobs cannot be {}, only {}", action.participle(), action.state_names())]
     WrongState { action: BulkAction, state: JobState },
+    #[error(
+        "`waiting` includes delayed, blocked and suspended jobs; name the states to change, such as available, or say \
+         `state:unfinished !state:running` for all of them"
+    )]
+    Waiting,
 }
 
 impl BulkAction {
@@ -53,11 +58,14 @@ impl BulkAction {
     /// discarded jobs, and any other action defaults to all states that it applies to.
     ///
     /// # Errors
-    /// The query is empty, or names a state to which the action does not apply.
+    /// The query is empty, says `waiting`, or names a state to which the action does not apply.
     #[doc(hidden)]
     pub fn selection(self, query: Query) -> Result<Query, BulkError> {
         if query.is_empty() {
             return Err(BulkError::EmptyQuery);
+        }
+        if query.says_waiting() {
+            return Err(BulkError::Waiting);
         }
         if !query.names_states() {
             let states = if self == BulkAction::Retry { vec![JobState::Discarded] } else { self.states() };

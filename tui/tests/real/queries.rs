@@ -85,7 +85,10 @@ fn condition(rng: &mut StdRng, ids: &[u64]) -> (String, Filter) {
     let priority = rng.random_range(0..10);
     let (text, holds): (String, Filter) = match rng.random_range(0..13) {
         0 => (format!("state:{}", states.join(",")), Box::new(move |job| states.contains(&job_state(job.state)))),
-        1 => ("state:waiting,failed".into(), Box::new(|job| matches!(job_state(job.state), "available" | "discarded"))),
+        1 => (
+            "state:waiting,failed".into(),
+            Box::new(|job| !matches!(job_state(job.state), "running" | "completed" | "cancelled")),
+        ),
         2 => (format!("queue:{queue}"), Box::new(move |job| job.queue == queue)),
         3 => ("queue:ma*,q1".into(), Box::new(|job| job.queue.starts_with("ma") || job.queue == "q1")),
         4 => (format!("payload:{word:?}"), Box::new(move |job| has(&job.payload))),

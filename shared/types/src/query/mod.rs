@@ -260,11 +260,20 @@ impl Query {
         self.terms.iter().any(|term| matches!(term.test, Test::State(_)) && !term.is_negated)
     }
 
+    /// Returns whether the query asks for jobs with the word `waiting`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn says_waiting(&self) -> bool {
+        self.terms
+            .iter()
+            .any(|term| matches!(&term.test, Test::State(states) if states.says_waiting) && !term.is_negated)
+    }
+
     /// Returns the query without the conditions that only test the state.
     #[doc(hidden)]
     #[must_use]
     pub fn in_any_state(mut self) -> Query {
-        self.terms.retain(|term| !matches!(&term.test, Test::State(states) if states.plain().is_some()));
+        self.terms.retain(|term| !matches!(&term.test, Test::State(states) if !states.has_failed));
         self
     }
 

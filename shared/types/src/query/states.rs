@@ -16,18 +16,20 @@ pub(super) const STATE_WORDS: [&str; 4] = ["waiting", "failed", "unfinished", "f
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct States {
     states: Vec<JobState>,
-    has_failed: bool,
+    pub(super) has_failed: bool,
+    /// Whether the word `waiting` chose some of the states. A bulk action refuses that word.
+    pub(super) says_waiting: bool,
 }
 
 impl States {
     pub(super) fn of(states: &[JobState]) -> States {
-        States { states: states.to_vec(), has_failed: false }
+        States { states: states.to_vec(), ..States::default() }
     }
 
-    /// Returns the states, unless it takes more than its state to tell whether a job is selected.
+    /// Returns the states, unless a mere list of them would lose something.
     #[must_use]
     pub fn plain(&self) -> Option<&[JobState]> {
-        (!self.has_failed).then_some(&self.states)
+        (!self.has_failed && !self.says_waiting).then_some(&self.states)
     }
 
     pub(super) fn selects(&self, state: JobState, has_failed: bool) -> bool {
@@ -42,6 +44,11 @@ impl States {
     }
 }
 
+/// A job *waits* until it finishes, except while it runs. These are the jobs that a queue's limit counts.
+fn is_waiting(state: JobState) -> bool {
+    !state.is_final() && state != JobState::Running
+}
+
 impl FromStr for States {
     type Err = QueryError;
 
@@ -52,12 +59,16 @@ impl FromStr for States {
             return Err(QueryError::UnknownState(excerpt(word)));
         };
         let is_selected = |state: &JobState| match name {
-            "waiting" => *state == JobState::Available,
+            "waiting" => is_waiting(*state),
             "unfinished" => !state.is_final(),
             "finished" => state.is_final(),
             _ => state.as_str() == name,
         };
-        Ok(States { states: JobState::ALL.into_iter().filter(is_selected).collect(), has_failed: name == "failed" })
+        Ok(States {
+            states: JobState::ALL.into_iter().filter(is_selected).collect(),
+            has_failed: name == "failed",
+            says_waiting: name == "waiting",
+        })
     }
 }
 
@@ -67,6 +78,7 @@ impl FromIterator<States> for States {
         for set in sets {
             union.states.extend(set.states);
             union.has_failed |= set.has_failed;
+            union.says_waiting |= set.says_waiting;
         }
         union
     }
@@ -77,7 +89,8 @@ impl fmt::Display for States {
         if let Some(word) = ["unfinished", "finished"].into_iter().find(|word| word.parse().as_ref() == Ok(self)) {
             return f.write_str(word);
         }
-        let names = self.states.iter().map(|state| state.as_str());
+        let others = self.states.iter().filter(|state| !self.says_waiting || !is_waiting(**state));
+        let names = self.says_waiting.then_some("waiting").into_iter().chain(others.map(|state| state.as_str()));
         f.write_str(&Vec::from_iter(names.chain(self.has_failed.then_some("failed"))).join(","))
     }
 }

@@ -42,7 +42,7 @@ impl Resource for Queues {
     /// On a narrow terminal, the columns of finished jobs are left out first.
     const COLUMNS: Columns = &[
         column("queue", 0),
-        column("waiting", 0).titled("AVAILABLE").short("AVAIL"),
+        column("available", 0).short("AVAIL"),
         column("running", 0).short("RUN"),
         column("scheduled", 1).short("SCHED"),
         column("retryable", 0).short("RETRY"),
@@ -193,7 +193,7 @@ impl Queue {
             .name("queue", &self.name)
             .field("group", groups);
         for (title, state, tone) in [
-            ("waiting", JobState::Available, Tone::Title),
+            ("available", JobState::Available, Tone::Title),
             ("running", JobState::Running, Tone::Focus),
             ("scheduled", JobState::Scheduled, Tone::Plain),
             ("retryable", JobState::Retryable, Tone::Warn),

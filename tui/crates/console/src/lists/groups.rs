@@ -5,7 +5,6 @@ use raftdeck_cluster::{
     health::groups::Group,
     world::{World, groups::ONE_GROUP},
 };
-use raftdeck_types::JobState;
 
 use super::{
     declaration::{FieldKind, FormSpec, List, ListAction, bind, column},
@@ -54,6 +53,5 @@ const MOVE: FormSpec = FormSpec::new(
 );
 
 fn row(world: &World, group: &Group) -> Row {
-    groups::list::row(&|id| world.name(id), group)
-        .field("waiting", world.jobs_of(group.id).map(|jobs| jobs.count(JobState::Available)))
+    groups::list::row(&|id| world.name(id), group).field("waiting", world.jobs_of(group.id).map(|jobs| jobs.waiting()))
 }

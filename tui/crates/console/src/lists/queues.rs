@@ -23,7 +23,7 @@ pub(crate) const LIST: List = List {
     columns: &[
         column("queue", 0),
         column("group", 2),
-        column("waiting", 0),
+        column("available", 0),
         column("oldest", 0),
         column("running", 0),
         column("scheduled", 3),

@@ -610,7 +610,8 @@ fn a_jump_to_the_previous_election_skips_pre_votes() {
     assert_eq!(console.model.shown().now.run_ms, 100, "the heal before the pre-votes");
 }
 
-/// The header counts waiting jobs like the table of nodes. It does not warn of discarded jobs, which may have been purged.
+/// The header counts the same waiting jobs as the table of queues, delayed ones too.
+/// It does not warn of discarded jobs, which may have been purged.
 #[test]
 fn the_header_counts_jobs_like_the_table() {
     let mut console = TestConsole::healthy();
@@ -622,7 +623,7 @@ fn the_header_counts_jobs_like_the_table() {
     assert!(
         [80, 120, 200]
             .iter()
-            .all(|width| header(*width).contains("17 waiting") && !header(*width).contains("discarded")),
+            .all(|width| header(*width).contains("20 waiting") && !header(*width).contains("discarded")),
         "{}\n{}",
         header(120),
         header(80)

@@ -109,7 +109,7 @@ fn a_list_is_filtered_and_sorted_and_its_marked_rows_get_a_command_each() {
         (ids(&console), console.cursor()),
         (["reports", "mail", "-odd"].map(String::from).into(), "mail".into())
     );
-    console.enter("filter waiting<100");
+    console.enter("filter available<100");
     assert_eq!(ids(&console), ["mail", "-odd"]);
     assert_eq!(console.confirmed("aP"), [run(2, "pause -- -odd"), run(3, "pause mail")]);
     console.keys("0/");

@@ -99,11 +99,6 @@ impl QueueHistory {
     }
 }
 
-/// The jobs that wait for a worker or for a retry.
-pub fn waiting(queue: &QueueStatus) -> u64 {
-    queue.count(JobState::Available).saturating_add(queue.count(JobState::Retryable))
-}
-
 /// How long the oldest available job of a queue has waited.
 pub fn longest_wait_ms(queue: &QueueStatus, now_ms: u64) -> Option<u64> {
     let since_ms = queue.handlers.iter().filter_map(|figures| figures.waiting_since_ms).min()?;
@@ -130,7 +125,10 @@ fn completed(queue: &QueueStatus) -> u64 {
 }
 
 fn is_active(queue: &QueueStatus) -> bool {
-    waiting(queue) > 0 || queue.count(JobState::Running) > 0 || completed(queue) > 0 || failed(queue) > 0
+    let is_due = |state| queue.count(state) > 0;
+    [JobState::Available, JobState::Retryable, JobState::Running].into_iter().any(is_due)
+        || completed(queue) > 0
+        || failed(queue) > 0
 }
 
 impl World {

@@ -7,7 +7,7 @@ use raftdeck_admin::users::rows::role_list;
 use raftdeck_cluster::world::log::replication::difference;
 use raftdeck_cluster::{
     diagnosis::Finding,
-    world::{node::Node, overview::Overview, work::queues::waiting},
+    world::{node::Node, overview::Overview},
 };
 use raftdeck_shared::wire::{ClusterClock, Role};
 use raftdeck_text::{cells::width, format_span_ms, tone::Tone, values};
@@ -119,8 +119,8 @@ fn cluster_items(model: &Model, overview: &Overview, findings: Option<&[Finding]
         items.push(item(Side::Left, 4, skin.span(Tone::Warn, "members change")));
     }
     // The overview already shows this in its table of queues.
-    if !model.is_overview() && waiting(&overview.jobs) > 0 {
-        items.push(item(Side::Left, 2, figure("", count(waiting(&overview.jobs)), " waiting")));
+    if !model.is_overview() && overview.jobs.waiting() > 0 {
+        items.push(item(Side::Left, 2, figure("", count(overview.jobs.waiting()), " waiting")));
     }
     let latency = overview.leader.and_then(|slot| world.node(slot)?.last_status()?.commit_latency);
     if let Some(latency) = latency

@@ -1,4 +1,4 @@
-//! Graphs of the whole cluster: waiting jobs, throughput and commit latency.
+//! Graphs of the whole cluster: available jobs, throughput and commit latency.
 
 use raftdeck_cluster::world::figures::{MINUTE_MS, Metric};
 use raftdeck_text::tone::Tone;
@@ -31,7 +31,7 @@ struct Graph {
 }
 
 const GRAPHS: [Graph; 4] = [
-    Graph { title: "Waiting jobs", metric: Metric::Depth, unit: 10, label: count, tone: Tone::Focus },
+    Graph { title: "Available jobs", metric: Metric::Depth, unit: 10, label: count, tone: Tone::Focus },
     Graph {
         title: "Finished jobs/s",
         metric: Metric::FinishedPerMinute,

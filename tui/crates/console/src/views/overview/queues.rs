@@ -3,7 +3,7 @@
 
 use raftdeck_cluster::world::{
     figures::Metric,
-    work::queues::{Condition, Queue, RECENT_STEPS, fails_often, longest_wait_ms, waiting, waits_long},
+    work::queues::{Condition, Queue, RECENT_STEPS, fails_often, longest_wait_ms, waits_long},
 };
 use raftdeck_shared::wire::HandlerFigures;
 use raftdeck_text::{
@@ -173,7 +173,7 @@ fn number(model: &Model, queue: &Queue<'_>, field: Field) -> String {
         rate(status.handlers.iter().map(|figures| events(figures) as f64 / seconds(figures)).sum())
     };
     match field {
-        Field::Waiting => with_commas(waiting(status)),
+        Field::Waiting => with_commas(status.waiting()),
         Field::Oldest => longest_wait_ms(status, now_ms).map_or_else(unknown, format_span_ms),
         Field::Running => with_commas(status.count(JobState::Running)),
         Field::Done => per_s(|figures| figures.completed),
