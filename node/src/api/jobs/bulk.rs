@@ -22,7 +22,7 @@ use tokio::{
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
-use super::{across::forward::Forwarder, audit::bulk_arguments};
+use super::{across::forward::Forwarder, audit::bulk_arguments, exclusions};
 use crate::{access::Caller, api::call::peer_error::to_status};
 
 /// The interval between progress messages. They also tell the caller that this node is alive.
@@ -44,7 +44,7 @@ impl BulkActions for BulkService {
 
     async fn act(&self, request: Request<BulkRequest>) -> Result<Response<Replies>, Status> {
         let caller = Caller::from_request(&request);
-        let run = prepare(&self.forwarder, &caller, request.get_ref())?;
+        let run = prepare(&self.forwarder, &caller, request.get_ref()).await?;
         let progress = request.get_ref().progress.then(|| run.counts());
         Ok(self.stream(caller, progress, run.run().map_err(to_status)))
     }
@@ -70,12 +70,18 @@ impl BulkActions for BulkService {
     }
 }
 
-pub(super) fn prepare(
-    forwarder: &Forwarder,
-    caller: &Caller,
-    request: &BulkRequest,
-) -> Result<BulkRun<Forwarder>, Status> {
-    BulkRun::new(forwarder.clone(), caller.clone(), request, bulk_arguments(request)).map_err(to_status)
+/// Checks a request, and returns its action.
+pub(super) fn prepare<'a>(
+    forwarder: &'a Forwarder,
+    caller: &'a Caller,
+    request: &'a BulkRequest,
+) -> BoxFuture<'a, Result<BulkRun<Forwarder>, Status>> {
+    Box::pin(async move {
+        let run =
+            BulkRun::new(forwarder.clone(), caller.clone(), request, bulk_arguments(request)).map_err(to_status)?;
+        exclusions::check(forwarder, run.query(), caller).await?;
+        Ok(run)
+    })
 }
 
 /// Retries the jobs that depend on the given parents. If the request also names a job to retry, retries that job first,

@@ -52,7 +52,9 @@ impl Node for ForCaller {
     }
 
     fn act(&self, request: wire::BulkRequest) -> Answer<'_, wire::BulkReply> {
-        Box::pin(async move { bulk::prepare(&self.forwarder, &self.caller, &request)?.run().await.map_err(to_status) })
+        Box::pin(
+            async move { bulk::prepare(&self.forwarder, &self.caller, &request).await?.run().await.map_err(to_status) },
+        )
     }
 
     fn retry_dependents(&self, request: wire::RetryDependentsRequest) -> Answer<'_, wire::BulkReply> {

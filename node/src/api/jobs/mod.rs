@@ -19,6 +19,7 @@ mod awaiting;
 mod bulk;
 mod check;
 mod convert;
+mod exclusions;
 mod group;
 pub(super) mod http;
 mod leader;

@@ -1,4 +1,4 @@
-//! Extracts the names that a query mentions, so that a command can warn about typos.
+//! Extracts the names that a query mentions, so that typos can be found.
 
 use super::{NameField, Pattern, Query, Test, TextField};
 
@@ -41,6 +41,13 @@ impl Query {
     #[must_use]
     pub fn mentions(&self) -> Vec<Mention> {
         self.terms.iter().flat_map(|term| term.test.mentions()).collect()
+    }
+
+    /// Returns the exact names in the negated conditions.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn exclusions(&self) -> Vec<Mention> {
+        self.terms.iter().filter(|term| term.is_negated).flat_map(|term| term.test.mentions()).collect()
     }
 }
 

@@ -83,6 +83,10 @@ impl<H: Host> BulkRun<H> {
         })
     }
 
+    pub fn query(&self) -> &Query {
+        &self.query
+    }
+
     pub fn counts(&self) -> watch::Receiver<Counts> {
         self.steps.counts.subscribe()
     }
