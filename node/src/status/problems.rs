@@ -14,6 +14,7 @@ use futures_util::future::join_all;
 use raftdeck_diagnosis::{
     Kind,
     capacity::{Capacity, Forecast},
+    clock_steps::ClockSteps,
     credentials::explain_missing_workers,
     node::{NodeSample, blame_failed_jobs},
     pauses::Pauses,
@@ -80,8 +81,13 @@ pub(crate) async fn watch(source: Source, state_dbs: Vec<StateDb>, data: PathBuf
     let mut pauses = Pauses::default();
     let mut was_expired = false;
     let mut failed_bytes = 0;
+    let uptime = || Uptime(millis(context.started.elapsed()));
+    let mut clock_steps = ClockSteps::new(wall_ms(), uptime(), log_ahead_ms(&source).await);
     let crashes = restore(context).await;
     loop {
+        for record in clock_steps.read(context.node.0, wall_ms(), uptime()) {
+            context.journal.add(&record);
+        }
         let files = directory.sizes().await;
         let Some(sample) = node_sample(&source, files.set_aside_bytes, &crashes).await else { return };
         let is_expired = sample.certificate_left_ms == Some(Millis::ZERO);
@@ -116,7 +122,7 @@ pub(crate) async fn watch(source: Source, state_dbs: Vec<StateDb>, data: PathBuf
             cluster_time::sleep(SAMPLE_INTERVAL).await;
             continue;
         }
-        found.extend(forecast.problems(&table, Uptime(millis(context.started.elapsed()))));
+        found.extend(forecast.problems(&table, uptime()));
         if let Some(problem) = found.iter_mut().find(|it| matches!(Kind::of(it), Kind::LowDisk | Kind::DiskFilling)) {
             failed_bytes = capacities::failed_bytes(&state_dbs).await.unwrap_or(failed_bytes);
             blame_failed_jobs(problem, failed_bytes, files.bytes, sample.disk_space);
@@ -141,6 +147,12 @@ pub(crate) async fn watch(source: Source, state_dbs: Vec<StateDb>, data: PathBuf
         *context.led_queues.lock().expect("no holder panics") = queues;
         cluster_time::sleep(SAMPLE_INTERVAL).await;
     }
+}
+
+/// Returns how far the time of the newest applied entry is ahead of this node's clock.
+async fn log_ahead_ms(source: &Source) -> Millis {
+    let times = join_all(source.groups.iter().map(|group| group.handle.query(|replica, _| replica.machine().now())));
+    times.await.into_iter().flatten().max().map_or(Millis::ZERO, |log_ms| log_ms - cluster_time::unix_ms())
 }
 
 /// Returns whether a problem only says that a drained node is down. It was drained so that it can be stopped.

@@ -70,6 +70,7 @@ pub enum Kind {
     SecondCopy,
     Diverged,
     ClockSkew,
+    ClockStepped,
     CertificateExpires,
     TokenExpires,
     CredentialRefused,
@@ -262,6 +263,13 @@ const DESCRIPTIONS: &[Description] = &[
         severity: Severity::Warning,
         hint: "set its clock",
         advice: "synchronize its clock with NTP; no restart is needed",
+    },
+    Description {
+        kind: Kind::ClockStepped,
+        name: "clock_stepped",
+        severity: Severity::Warning,
+        hint: "check its clock",
+        advice: "let NTP set its clock before the node starts, and look for jobs that ran early or expired",
     },
     Description {
         kind: Kind::CertificateExpires,

@@ -12,6 +12,7 @@
 //! `tui/crates/cluster/src/diagnosis` merges the reports and journals of all nodes.
 
 pub mod capacity;
+pub mod clock_steps;
 pub mod commits;
 pub mod credentials;
 mod kind;

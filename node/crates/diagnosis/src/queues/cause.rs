@@ -254,7 +254,7 @@ fn format_rate(per_second: f64) -> String {
     if per_second < 0.1 { format!("{:.1}/min", 60.0 * per_second) } else { format!("{per_second:.1}/s") }
 }
 
-fn format_duration(Millis(ms): Millis) -> String {
+pub(crate) fn format_duration(Millis(ms): Millis) -> String {
     match ms {
         ..1_000 => format!("{ms} ms"),
         1_000..10_000 => format!("{:.1} s", ms as f64 / 1000.0),

@@ -8,7 +8,7 @@
 //! watch, and searches only the next slice of jobs for new ones. A known problem only ends on evidence that it is over,
 //! so neither a new leader nor a restart clears it.
 
-mod cause;
+pub(crate) mod cause;
 mod keys;
 mod lateness;
 mod losses;
