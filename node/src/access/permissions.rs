@@ -27,7 +27,7 @@ pub(super) fn callers(path: &str) -> Option<Callers> {
         _ if let Some(permission) = operation(path) => permission.roles,
         "/raftdeck.v1.Jobs/Calls" | "/raftdeck.v1.Jobs/OpenSession" => USERS_OF_JOBS, // Each call on the stream is checked, too.
         "/raftdeck.v1.Jobs/AwaitJobs" => WORKERS,
-        "/raftdeck.v1.Jobs/CheckJobs" => return callers("/raftdeck.v1.Jobs/SubmitBulk"),
+        "/raftdeck.v1.Jobs/CheckJobs" | "/raftdeck.v1.Jobs/Imports" => return callers("/raftdeck.v1.Jobs/SubmitBulk"),
         "/raftdeck.v1.Jobs/Get"
         | "/raftdeck.v1.Jobs/List"
         | "/raftdeck.v1.Jobs/Schedules"
@@ -135,7 +135,10 @@ pub(super) fn respects_queues(path: &str) -> bool {
         Some(("/raftdeck.v1.Jobs", call)) => {
             let is_by_queue = operation(path).is_some_and(|permission| permission.by_queue);
             is_by_queue
-                || matches!(call, "Calls" | "OpenSession" | "Get" | "List" | "Limits" | "AwaitJobs" | "CheckJobs")
+                || matches!(
+                    call,
+                    "Calls" | "OpenSession" | "Get" | "List" | "Limits" | "AwaitJobs" | "CheckJobs" | "Imports"
+                )
         }
         Some(("/raftdeck.v1.BulkActions", _)) => true,
         Some(("/raftdeck.v1.Admin", "Status" | "Members") | ("/grpc.reflection.v1.ServerReflection", _)) => true,

@@ -120,7 +120,7 @@ class AnswerFrame(_message.Message):
     def __init__(self, answers: _Optional[_Iterable[_Union[Answer, _Mapping]]] = ...) -> None: ...
 
 class Call(_message.Message):
-    __slots__ = ("number", "group", "submit", "submit_bulk", "claim", "heartbeat", "ack", "fail", "cancel", "retry", "pause_queue", "purge", "release", "set_schedule", "change_schedule", "delete", "event", "set_limits", "report", "register", "quiet", "change_job", "keys")
+    __slots__ = ("number", "group", "submit", "submit_bulk", "claim", "heartbeat", "ack", "fail", "cancel", "retry", "pause_queue", "purge", "release", "set_schedule", "change_schedule", "delete", "event", "set_limits", "report", "register", "quiet", "change_job", "import_jobs", "keys")
     NUMBER_FIELD_NUMBER: _ClassVar[int]
     GROUP_FIELD_NUMBER: _ClassVar[int]
     SUBMIT_FIELD_NUMBER: _ClassVar[int]
@@ -143,6 +143,7 @@ class Call(_message.Message):
     REGISTER_FIELD_NUMBER: _ClassVar[int]
     QUIET_FIELD_NUMBER: _ClassVar[int]
     CHANGE_JOB_FIELD_NUMBER: _ClassVar[int]
+    IMPORT_JOBS_FIELD_NUMBER: _ClassVar[int]
     KEYS_FIELD_NUMBER: _ClassVar[int]
     number: int
     group: int
@@ -166,11 +167,12 @@ class Call(_message.Message):
     register: RegisterRequest
     quiet: QuietRequest
     change_job: ChangeJobRequest
+    import_jobs: ImportRequest
     keys: KeysRequest
-    def __init__(self, number: _Optional[int] = ..., group: _Optional[int] = ..., submit: _Optional[_Union[SubmitRequest, _Mapping]] = ..., submit_bulk: _Optional[_Union[SubmitBulkRequest, _Mapping]] = ..., claim: _Optional[_Union[ClaimRequest, _Mapping]] = ..., heartbeat: _Optional[_Union[HeartbeatLeasesRequest, _Mapping]] = ..., ack: _Optional[_Union[AckRequest, _Mapping]] = ..., fail: _Optional[_Union[FailRequest, _Mapping]] = ..., cancel: _Optional[_Union[CancelRequest, _Mapping]] = ..., retry: _Optional[_Union[RetryRequest, _Mapping]] = ..., pause_queue: _Optional[_Union[PauseQueueRequest, _Mapping]] = ..., purge: _Optional[_Union[PurgeRequest, _Mapping]] = ..., release: _Optional[_Union[ReleaseRequest, _Mapping]] = ..., set_schedule: _Optional[_Union[SetScheduleRequest, _Mapping]] = ..., change_schedule: _Optional[_Union[ChangeScheduleRequest, _Mapping]] = ..., delete: _Optional[_Union[DeleteRequest, _Mapping]] = ..., event: _Optional[_Union[EventRequest, _Mapping]] = ..., set_limits: _Optional[_Union[SetLimitsRequest, _Mapping]] = ..., report: _Optional[_Union[ReportRequest, _Mapping]] = ..., register: _Optional[_Union[RegisterRequest, _Mapping]] = ..., quiet: _Optional[_Union[QuietRequest, _Mapping]] = ..., change_job: _Optional[_Union[ChangeJobRequest, _Mapping]] = ..., keys: _Optional[_Union[KeysRequest, _Mapping]] = ...) -> None: ...
+    def __init__(self, number: _Optional[int] = ..., group: _Optional[int] = ..., submit: _Optional[_Union[SubmitRequest, _Mapping]] = ..., submit_bulk: _Optional[_Union[SubmitBulkRequest, _Mapping]] = ..., claim: _Optional[_Union[ClaimRequest, _Mapping]] = ..., heartbeat: _Optional[_Union[HeartbeatLeasesRequest, _Mapping]] = ..., ack: _Optional[_Union[AckRequest, _Mapping]] = ..., fail: _Optional[_Union[FailRequest, _Mapping]] = ..., cancel: _Optional[_Union[CancelRequest, _Mapping]] = ..., retry: _Optional[_Union[RetryRequest, _Mapping]] = ..., pause_queue: _Optional[_Union[PauseQueueRequest, _Mapping]] = ..., purge: _Optional[_Union[PurgeRequest, _Mapping]] = ..., release: _Optional[_Union[ReleaseRequest, _Mapping]] = ..., set_schedule: _Optional[_Union[SetScheduleRequest, _Mapping]] = ..., change_schedule: _Optional[_Union[ChangeScheduleRequest, _Mapping]] = ..., delete: _Optional[_Union[DeleteRequest, _Mapping]] = ..., event: _Optional[_Union[EventRequest, _Mapping]] = ..., set_limits: _Optional[_Union[SetLimitsRequest, _Mapping]] = ..., report: _Optional[_Union[ReportRequest, _Mapping]] = ..., register: _Optional[_Union[RegisterRequest, _Mapping]] = ..., quiet: _Optional[_Union[QuietRequest, _Mapping]] = ..., change_job: _Optional[_Union[ChangeJobRequest, _Mapping]] = ..., import_jobs: _Optional[_Union[ImportRequest, _Mapping]] = ..., keys: _Optional[_Union[KeysRequest, _Mapping]] = ...) -> None: ...
 
 class Answer(_message.Message):
-    __slots__ = ("number", "submit", "submit_bulk", "claim", "heartbeat", "ack", "fail", "cancel", "retry", "pause_queue", "purge", "release", "set_schedule", "change_schedule", "delete", "event", "set_limits", "report", "register", "quiet", "change_job", "keys", "failure")
+    __slots__ = ("number", "submit", "submit_bulk", "claim", "heartbeat", "ack", "fail", "cancel", "retry", "pause_queue", "purge", "release", "set_schedule", "change_schedule", "delete", "event", "set_limits", "report", "register", "quiet", "change_job", "import_jobs", "keys", "failure")
     NUMBER_FIELD_NUMBER: _ClassVar[int]
     SUBMIT_FIELD_NUMBER: _ClassVar[int]
     SUBMIT_BULK_FIELD_NUMBER: _ClassVar[int]
@@ -192,6 +194,7 @@ class Answer(_message.Message):
     REGISTER_FIELD_NUMBER: _ClassVar[int]
     QUIET_FIELD_NUMBER: _ClassVar[int]
     CHANGE_JOB_FIELD_NUMBER: _ClassVar[int]
+    IMPORT_JOBS_FIELD_NUMBER: _ClassVar[int]
     KEYS_FIELD_NUMBER: _ClassVar[int]
     FAILURE_FIELD_NUMBER: _ClassVar[int]
     number: int
@@ -215,9 +218,10 @@ class Answer(_message.Message):
     register: WorkerReply
     quiet: WorkerReply
     change_job: ChangeJobReply
+    import_jobs: SubmitBulkReply
     keys: KeysReply
     failure: CallFailure
-    def __init__(self, number: _Optional[int] = ..., submit: _Optional[_Union[SubmitReply, _Mapping]] = ..., submit_bulk: _Optional[_Union[SubmitBulkReply, _Mapping]] = ..., claim: _Optional[_Union[ClaimReply, _Mapping]] = ..., heartbeat: _Optional[_Union[HeartbeatLeasesReply, _Mapping]] = ..., ack: _Optional[_Union[SettleReply, _Mapping]] = ..., fail: _Optional[_Union[SettleReply, _Mapping]] = ..., cancel: _Optional[_Union[CancelReply, _Mapping]] = ..., retry: _Optional[_Union[RetryReply, _Mapping]] = ..., pause_queue: _Optional[_Union[PauseQueueReply, _Mapping]] = ..., purge: _Optional[_Union[PurgeReply, _Mapping]] = ..., release: _Optional[_Union[SettleReply, _Mapping]] = ..., set_schedule: _Optional[_Union[ScheduleReply, _Mapping]] = ..., change_schedule: _Optional[_Union[ScheduleReply, _Mapping]] = ..., delete: _Optional[_Union[DeleteReply, _Mapping]] = ..., event: _Optional[_Union[EventReply, _Mapping]] = ..., set_limits: _Optional[_Union[SetLimitsReply, _Mapping]] = ..., report: _Optional[_Union[ReportReply, _Mapping]] = ..., register: _Optional[_Union[WorkerReply, _Mapping]] = ..., quiet: _Optional[_Union[WorkerReply, _Mapping]] = ..., change_job: _Optional[_Union[ChangeJobReply, _Mapping]] = ..., keys: _Optional[_Union[KeysReply, _Mapping]] = ..., failure: _Optional[_Union[CallFailure, _Mapping]] = ...) -> None: ...
+    def __init__(self, number: _Optional[int] = ..., submit: _Optional[_Union[SubmitReply, _Mapping]] = ..., submit_bulk: _Optional[_Union[SubmitBulkReply, _Mapping]] = ..., claim: _Optional[_Union[ClaimReply, _Mapping]] = ..., heartbeat: _Optional[_Union[HeartbeatLeasesReply, _Mapping]] = ..., ack: _Optional[_Union[SettleReply, _Mapping]] = ..., fail: _Optional[_Union[SettleReply, _Mapping]] = ..., cancel: _Optional[_Union[CancelReply, _Mapping]] = ..., retry: _Optional[_Union[RetryReply, _Mapping]] = ..., pause_queue: _Optional[_Union[PauseQueueReply, _Mapping]] = ..., purge: _Optional[_Union[PurgeReply, _Mapping]] = ..., release: _Optional[_Union[SettleReply, _Mapping]] = ..., set_schedule: _Optional[_Union[ScheduleReply, _Mapping]] = ..., change_schedule: _Optional[_Union[ScheduleReply, _Mapping]] = ..., delete: _Optional[_Union[DeleteReply, _Mapping]] = ..., event: _Optional[_Union[EventReply, _Mapping]] = ..., set_limits: _Optional[_Union[SetLimitsReply, _Mapping]] = ..., report: _Optional[_Union[ReportReply, _Mapping]] = ..., register: _Optional[_Union[WorkerReply, _Mapping]] = ..., quiet: _Optional[_Union[WorkerReply, _Mapping]] = ..., change_job: _Optional[_Union[ChangeJobReply, _Mapping]] = ..., import_jobs: _Optional[_Union[SubmitBulkReply, _Mapping]] = ..., keys: _Optional[_Union[KeysReply, _Mapping]] = ..., failure: _Optional[_Union[CallFailure, _Mapping]] = ...) -> None: ...
 
 class CallFailure(_message.Message):
     __slots__ = ("code", "message", "leader", "members", "session", "group", "groups", "epoch", "invalid")
@@ -402,6 +406,79 @@ class CheckJobsReply(_message.Message):
     position: int
     refusal: str
     def __init__(self, position: _Optional[int] = ..., refusal: _Optional[str] = ...) -> None: ...
+
+class ImportRequest(_message.Message):
+    __slots__ = ("id", "from_lines", "to", "jobs", "steps", "session")
+    class StepsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: int
+        value: Progress
+        def __init__(self, key: _Optional[int] = ..., value: _Optional[_Union[Progress, _Mapping]] = ...) -> None: ...
+    ID_FIELD_NUMBER: _ClassVar[int]
+    FROM_LINES_FIELD_NUMBER: _ClassVar[int]
+    TO_FIELD_NUMBER: _ClassVar[int]
+    JOBS_FIELD_NUMBER: _ClassVar[int]
+    STEPS_FIELD_NUMBER: _ClassVar[int]
+    SESSION_FIELD_NUMBER: _ClassVar[int]
+    id: int
+    from_lines: int
+    to: ImportProgress
+    jobs: _containers.RepeatedCompositeFieldContainer[NewJob]
+    steps: _containers.MessageMap[int, Progress]
+    session: SessionCall
+    def __init__(self, id: _Optional[int] = ..., from_lines: _Optional[int] = ..., to: _Optional[_Union[ImportProgress, _Mapping]] = ..., jobs: _Optional[_Iterable[_Union[NewJob, _Mapping]]] = ..., steps: _Optional[_Mapping[int, Progress]] = ..., session: _Optional[_Union[SessionCall, _Mapping]] = ...) -> None: ...
+
+class ImportProgress(_message.Message):
+    __slots__ = ("lines", "digest", "complete")
+    LINES_FIELD_NUMBER: _ClassVar[int]
+    DIGEST_FIELD_NUMBER: _ClassVar[int]
+    COMPLETE_FIELD_NUMBER: _ClassVar[int]
+    lines: int
+    digest: int
+    complete: bool
+    def __init__(self, lines: _Optional[int] = ..., digest: _Optional[int] = ..., complete: _Optional[bool] = ...) -> None: ...
+
+class ImportsRequest(_message.Message):
+    __slots__ = ("exported",)
+    EXPORTED_FIELD_NUMBER: _ClassVar[int]
+    exported: _containers.RepeatedCompositeFieldContainer[ExportedJob]
+    def __init__(self, exported: _Optional[_Iterable[_Union[ExportedJob, _Mapping]]] = ...) -> None: ...
+
+class ImportsReply(_message.Message):
+    __slots__ = ("unfinished", "existing", "changed")
+    UNFINISHED_FIELD_NUMBER: _ClassVar[int]
+    EXISTING_FIELD_NUMBER: _ClassVar[int]
+    CHANGED_FIELD_NUMBER: _ClassVar[int]
+    unfinished: _containers.RepeatedCompositeFieldContainer[UnfinishedImport]
+    existing: _containers.RepeatedScalarFieldContainer[int]
+    changed: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, unfinished: _Optional[_Iterable[_Union[UnfinishedImport, _Mapping]]] = ..., existing: _Optional[_Iterable[int]] = ..., changed: _Optional[_Iterable[int]] = ...) -> None: ...
+
+class UnfinishedImport(_message.Message):
+    __slots__ = ("id", "group", "progress")
+    ID_FIELD_NUMBER: _ClassVar[int]
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    PROGRESS_FIELD_NUMBER: _ClassVar[int]
+    id: int
+    group: int
+    progress: ImportProgress
+    def __init__(self, id: _Optional[int] = ..., group: _Optional[int] = ..., progress: _Optional[_Union[ImportProgress, _Mapping]] = ...) -> None: ...
+
+class ExportedJob(_message.Message):
+    __slots__ = ("id", "submitted_at_ms", "queue", "handler", "payload_digest")
+    ID_FIELD_NUMBER: _ClassVar[int]
+    SUBMITTED_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    QUEUE_FIELD_NUMBER: _ClassVar[int]
+    HANDLER_FIELD_NUMBER: _ClassVar[int]
+    PAYLOAD_DIGEST_FIELD_NUMBER: _ClassVar[int]
+    id: int
+    submitted_at_ms: int
+    queue: str
+    handler: str
+    payload_digest: int
+    def __init__(self, id: _Optional[int] = ..., submitted_at_ms: _Optional[int] = ..., queue: _Optional[str] = ..., handler: _Optional[str] = ..., payload_digest: _Optional[int] = ...) -> None: ...
 
 class Submitted(_message.Message):
     __slots__ = ("id", "state", "index", "duplicate")
@@ -1008,12 +1085,14 @@ class Rate(_message.Message):
     def __init__(self, jobs: _Optional[int] = ..., period_ms: _Optional[int] = ...) -> None: ...
 
 class SetLimitsRequest(_message.Message):
-    __slots__ = ("limits", "session")
+    __slots__ = ("limits", "session", "replace")
     LIMITS_FIELD_NUMBER: _ClassVar[int]
     SESSION_FIELD_NUMBER: _ClassVar[int]
+    REPLACE_FIELD_NUMBER: _ClassVar[int]
     limits: QueueLimits
     session: SessionCall
-    def __init__(self, limits: _Optional[_Union[QueueLimits, _Mapping]] = ..., session: _Optional[_Union[SessionCall, _Mapping]] = ...) -> None: ...
+    replace: bool
+    def __init__(self, limits: _Optional[_Union[QueueLimits, _Mapping]] = ..., session: _Optional[_Union[SessionCall, _Mapping]] = ..., replace: _Optional[bool] = ...) -> None: ...
 
 class SetLimitsReply(_message.Message):
     __slots__ = ("changed", "index")

@@ -89,6 +89,17 @@ impl Client {
         Ok(self.read(request, Deadline::after(timeout), |mut c, r| async move { c.check_jobs(r).await }).await?)
     }
 
+    /// Returns the caller's unfinished imports, and which of these exported jobs still exist.
+    #[doc(hidden)]
+    pub async fn imports(
+        &self,
+        exported: Vec<wire::ExportedJob>,
+        timeout: Duration,
+    ) -> Result<wire::ImportsReply, ClientError> {
+        let request = wire::ImportsRequest { exported };
+        Ok(self.read(request, Deadline::after(timeout), |mut c, r| async move { c.imports(r).await }).await?)
+    }
+
     /// Lists the queues that have limits.
     pub async fn limits(&self, timeout: Duration) -> Result<wire::LimitsReply, ClientError> {
         let deadline = Deadline::after(timeout);

@@ -793,7 +793,7 @@ pub struct Call {
     pub group: u64,
     #[prost(
         oneof = "call::Request",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 21, 13, 22, 23, 24, 25, 26, 27, 30"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 21, 13, 22, 23, 24, 25, 26, 27, 28, 30"
     )]
     pub request: ::core::option::Option<call::Request>,
 }
@@ -841,6 +841,8 @@ pub mod call {
         Quiet(super::QuietRequest),
         #[prost(message, tag = "27")]
         ChangeJob(super::ChangeJobRequest),
+        #[prost(message, tag = "28")]
+        ImportJobs(super::ImportRequest),
         #[prost(message, tag = "30")]
         Keys(super::KeysRequest),
     }
@@ -851,7 +853,7 @@ pub struct Answer {
     pub number: u64,
     #[prost(
         oneof = "answer::Outcome",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 21, 13, 22, 23, 24, 25, 26, 27, 30, 15"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 21, 13, 22, 23, 24, 25, 26, 27, 28, 30, 15"
     )]
     pub outcome: ::core::option::Option<answer::Outcome>,
 }
@@ -899,6 +901,8 @@ pub mod answer {
         Quiet(super::WorkerReply),
         #[prost(message, tag = "27")]
         ChangeJob(super::ChangeJobReply),
+        #[prost(message, tag = "28")]
+        ImportJobs(super::SubmitBulkReply),
         #[prost(message, tag = "30")]
         Keys(super::KeysReply),
         #[prost(message, tag = "15")]
@@ -1056,7 +1060,7 @@ pub struct Fence {
     #[prost(int64, tag = "2")]
     pub token: i64,
 }
-/// While a job holds a unique key, no other job in its queue can take that key.
+/// While a job holds a unique key, no other job with its queue and handler can take that key. A cancellation releases it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Unique {
     #[prost(string, tag = "1")]
@@ -1125,6 +1129,77 @@ pub struct CheckJobsReply {
     pub position: ::core::option::Option<u32>,
     #[prost(string, tag = "2")]
     pub refusal: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ImportRequest {
+    /// the importer's name for the input
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// ALREADY_EXISTS unless the group's record has this many lines, or 0 and no record
+    #[prost(uint64, tag = "2")]
+    pub from_lines: u64,
+    /// the new record; if absent, the group forgets the import
+    #[prost(message, optional, tag = "3")]
+    pub to: ::core::option::Option<ImportProgress>,
+    /// may be empty
+    #[prost(message, repeated, tag = "4")]
+    pub jobs: ::prost::alloc::vec::Vec<NewJob>,
+    /// the steps that exported jobs had recorded, by position in `jobs`
+    #[prost(map = "uint32, message", tag = "5")]
+    pub steps: ::std::collections::HashMap<u32, Progress>,
+    #[prost(message, optional, tag = "6")]
+    pub session: ::core::option::Option<SessionCall>,
+}
+/// The lines that an import has submitted to one group.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ImportProgress {
+    #[prost(uint64, tag = "1")]
+    pub lines: u64,
+    /// of those lines; the importer defines it
+    #[prost(fixed64, tag = "2")]
+    pub digest: u64,
+    /// all groups have their lines, and this record covers the whole input
+    #[prost(bool, tag = "3")]
+    pub complete: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ImportsRequest {
+    #[prost(message, repeated, tag = "1")]
+    pub exported: ::prost::alloc::vec::Vec<ExportedJob>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ImportsReply {
+    #[prost(message, repeated, tag = "1")]
+    pub unfinished: ::prost::alloc::vec::Vec<UnfinishedImport>,
+    /// the positions of the exported jobs that exist
+    #[prost(uint32, repeated, tag = "2")]
+    pub existing: ::prost::alloc::vec::Vec<u32>,
+    /// and of those that exist with another queue, handler or payload
+    #[prost(uint32, repeated, tag = "3")]
+    pub changed: ::prost::alloc::vec::Vec<u32>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UnfinishedImport {
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    #[prost(uint64, tag = "2")]
+    pub group: u64,
+    #[prost(message, optional, tag = "3")]
+    pub progress: ::core::option::Option<ImportProgress>,
+}
+/// A job exists if its id and submit time do.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExportedJob {
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    #[prost(uint64, tag = "2")]
+    pub submitted_at_ms: u64,
+    #[prost(string, tag = "3")]
+    pub queue: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub handler: ::prost::alloc::string::String,
+    #[prost(fixed64, tag = "5")]
+    pub payload_digest: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Submitted {
@@ -1817,11 +1892,14 @@ pub struct Rate {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetLimitsRequest {
-    /// replaces all of the queue's limits
+    /// all of the queue's limits
     #[prost(message, optional, tag = "1")]
     pub limits: ::core::option::Option<QueueLimits>,
     #[prost(message, optional, tag = "2")]
     pub session: ::core::option::Option<SessionCall>,
+    /// removes the limits that are left out; otherwise leaving one out gets INVALID_ARGUMENT
+    #[prost(bool, tag = "3")]
+    pub replace: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetLimitsReply {
@@ -2460,6 +2538,23 @@ pub mod jobs_client {
         ) -> std::result::Result<tonic::Response<super::CheckJobsReply>, tonic::Status> {
             crate::unary::call(&mut self.inner, "/raftdeck.v1.Jobs/CheckJobs", request.into_request()).await
         }
+        /// Submits a bulk like SubmitBulk, and records in the same entry how far its import has got in the group.
+        pub async fn import_jobs(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ImportRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SubmitBulkReply>,
+            tonic::Status,
+        > {
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Jobs/ImportJobs", request.into_request()).await
+        }
+        /// Returns what an import must not repeat: the caller's unfinished imports, and the exported jobs that still exist.
+        pub async fn imports(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ImportsRequest>,
+        ) -> std::result::Result<tonic::Response<super::ImportsReply>, tonic::Status> {
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Jobs/Imports", request.into_request()).await
+        }
         /// Leases jobs to a worker. Waits up to wait_ms until one is available.
         pub async fn claim(
             &mut self,
@@ -2699,6 +2794,16 @@ pub mod jobs_server {
             &self,
             request: tonic::Request<super::CheckJobsRequest>,
         ) -> std::result::Result<tonic::Response<super::CheckJobsReply>, tonic::Status>;
+        /// Submits a bulk like SubmitBulk, and records in the same entry how far its import has got in the group.
+        async fn import_jobs(
+            &self,
+            request: tonic::Request<super::ImportRequest>,
+        ) -> std::result::Result<tonic::Response<super::SubmitBulkReply>, tonic::Status>;
+        /// Returns what an import must not repeat: the caller's unfinished imports, and the exported jobs that still exist.
+        async fn imports(
+            &self,
+            request: tonic::Request<super::ImportsRequest>,
+        ) -> std::result::Result<tonic::Response<super::ImportsReply>, tonic::Status>;
         /// Leases jobs to a worker. Waits up to wait_ms until one is available.
         async fn claim(
             &self,
@@ -2930,6 +3035,14 @@ pub mod jobs_server {
                 }
                 "/raftdeck.v1.Jobs/CheckJobs" => {
                     crate::unary::Handler::new(&self.inner, |service, request| T::check_jobs(service, request))
+                        .serve(unary, req)
+                }
+                "/raftdeck.v1.Jobs/ImportJobs" => {
+                    crate::unary::Handler::new(&self.inner, |service, request| T::import_jobs(service, request))
+                        .serve(unary, req)
+                }
+                "/raftdeck.v1.Jobs/Imports" => {
+                    crate::unary::Handler::new(&self.inner, |service, request| T::imports(service, request))
                         .serve(unary, req)
                 }
                 "/raftdeck.v1.Jobs/Claim" => {
@@ -3605,6 +3718,8 @@ pub mod forward_request {
         Inquiry = 8,
         /// uses the messages of `Jobs.CheckJobs`
         CheckJobs = 9,
+        /// and of `Jobs.Imports`
+        Imports = 10,
     }
     impl Method {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -3623,6 +3738,7 @@ pub mod forward_request {
                 Self::Schedules => "METHOD_SCHEDULES",
                 Self::Inquiry => "METHOD_INQUIRY",
                 Self::CheckJobs => "METHOD_CHECK_JOBS",
+                Self::Imports => "METHOD_IMPORTS",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -3638,6 +3754,7 @@ pub mod forward_request {
                 "METHOD_SCHEDULES" => Some(Self::Schedules),
                 "METHOD_INQUIRY" => Some(Self::Inquiry),
                 "METHOD_CHECK_JOBS" => Some(Self::CheckJobs),
+                "METHOD_IMPORTS" => Some(Self::Imports),
                 _ => None,
             }
         }

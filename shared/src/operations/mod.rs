@@ -170,6 +170,10 @@ declare! { $ |r, n|
         roles: SUBMITTERS, by_queue: true, queues: Queues::OfNewJobs(&r.jobs),
         groups: new_jobs(&r.jobs, n)?,
     }
+    import_jobs: ImportJobs(ImportRequest) -> SubmitBulkReply {
+        roles: SUBMITTERS, by_queue: true, queues: Queues::OfNewJobs(&r.jobs),
+        groups: if r.jobs.is_empty() { jobs([], n) } else { new_jobs(&r.jobs, n)? },
+    }
     claim: Claim(ClaimRequest) -> ClaimReply {
         roles: WORKERS, by_queue: true, queues: Queues::Listed(&r.queues),
         groups: queues(&r.queues, n),

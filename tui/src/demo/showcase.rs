@@ -55,7 +55,7 @@ pub(crate) async fn start(target: &Target) -> Result<JoinSet<()>, Failure> {
         Schedule { name: "sales-report".into(), cron: "*/10 * * * * *".into(), job: Some(job), ..Schedule::default() };
     client.call(SetScheduleRequest { schedule: Some(schedule), ..Default::default() }, CALL_TIMEOUT).await?;
     let limits = QueueLimits { queue: QUEUE.into(), running: Some(RUNNING_MAX), ..QueueLimits::default() };
-    client.call(SetLimitsRequest { limits: Some(limits), session: None }, CALL_TIMEOUT).await?;
+    client.call(SetLimitsRequest { limits: Some(limits), replace: true, session: None }, CALL_TIMEOUT).await?;
     keys.put("config/checkout/currency", "EUR").await?;
 
     tasks.spawn(submit_pipelines(client));

@@ -107,7 +107,7 @@ async fn each_answer_names_the_field_the_value_and_the_limit() {
         |schedule| schedule.jitter_ms = YEAR_MS,
     ]).await;
     let limits = QueueLimits { queue: "q".into(), ..QueueLimits::default() };
-    all += &refusals(client, limits, |limits| SetLimitsRequest { limits: Some(limits), session: None }, &[
+    all += &refusals(client, limits, |limits| SetLimitsRequest { limits: Some(limits), replace: true, session: None }, &[
         |limits| limits.running = Some(0),
         |limits| limits.rate = Some(Rate { jobs: 1, period_ms: 10 }),
     ]).await;

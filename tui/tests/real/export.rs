@@ -25,7 +25,7 @@ fn import(cluster: &Cluster, path: &str) -> (u64, u64) {
 }
 
 #[tokio::test]
-async fn an_export_moves_each_queue_in_its_order_and_is_imported_once() {
+async fn an_export_moves_each_queue_in_its_order() {
     let from = Cluster::with_options("--nodes 1 --groups 4");
     // Some payloads are so large that they end a page, and have a row of their own.
     let payload = |number: usize| format!("{number} {}", "x".repeat(if number % 500 == 7 { 900_000 } else { 9 }));
@@ -37,15 +37,14 @@ async fn an_export_moves_each_queue_in_its_order_and_is_imported_once() {
     from.run("submit echo done --queue finished --wait");
     let completed = export(&from, "--state completed");
     assert_eq!(completed[0]["result"], "done");
+    from.run("purge --state completed");
     let refused = from.call(&["submit", "--import", &write_lines(&from, "completed.jsonl", completed)]);
     assert!(refused.code != 0 && refused.err.contains("--yes"), "{refused:?}");
 
     let to = Cluster::start(1, "");
     let exported = write_lines(&to, "moved.jsonl", export(&from, "--state unfinished"));
     assert_eq!(import(&to, &exported), (2500, 0));
-    from.run("submit echo late --queue q0 --suspended");
-    let exported = write_lines(&to, "later.jsonl", export(&from, "--state unfinished"));
-    assert_eq!(import(&to, &exported), (1, 2500));
+    assert_eq!(import(&from, &exported), (0, 2500));
     to.run("down");
     to.up();
     let moved = export(&to, "--queue q1");
@@ -54,15 +53,31 @@ async fn an_export_moves_each_queue_in_its_order_and_is_imported_once() {
 }
 
 #[tokio::test]
-async fn a_later_export_skips_a_job_that_has_changed_since() {
-    let from = Cluster::start(1, "");
-    let to = Cluster::start(1, "");
-    from.run("pause default");
-    from.run("submit echo first --delay 1h");
-    assert_eq!(import(&to, &write_lines(&to, "first.jsonl", export(&from, ""))), (1, 0));
-    from.run("retry 1");
-    from.run("submit echo second");
-    assert_eq!(import(&to, &write_lines(&to, "later.jsonl", export(&from, ""))), (1, 1));
+async fn an_export_brings_back_only_what_was_deleted() {
+    let cluster = Cluster::with_options("--nodes 1 --groups 4");
+    let ids = [0, 1].map(|number| cluster.run(&format!("submit echo {number} --queue q{number} --suspended")));
+    cluster.run(&format!("submit echo child --after {}", ids[1].trim()));
+    let mut lines = export(&cluster, "");
+    cluster.run(&format!("cancel {}", ids[0].trim()));
+    cluster.run(&format!("purge {}", ids[0].trim()));
+    assert_eq!(import(&cluster, &write_lines(&cluster, "all.jsonl", lines.clone())), (1, 2));
+
+    lines.iter_mut().for_each(|line| line["queue"] = "moved".into());
+    let refused = cluster.call(&["submit", "--import", &write_lines(&cluster, "moved.jsonl", lines)]);
+    assert!(refused.code == 1 && refused.err.contains("still exists, with another queue"), "{refused:?}");
+    assert_eq!(export(&cluster, "").len(), 3);
+}
+
+#[tokio::test]
+async fn a_copy_has_the_steps_of_its_job_and_needs_consent_once_expired() {
+    let cluster = Cluster::start(1, "");
+    let steps = json!([{"name": "pay", "value": "done"}]);
+    let job = json!({"id": 9, "submitted_at_ms": 1, "handler": "echo", "suspended": true, "expires_ms": 3_600_000,
+        "progress": {"steps": steps}});
+    let path = write_lines(&cluster, "old.jsonl", [job]);
+    assert!(cluster.call(&["submit", "--import", &path]).err.contains("--yes"));
+    cluster.run(&format!("submit --import {path} --yes"));
+    assert_eq!(export(&cluster, "")[0]["progress"]["steps"], steps);
 }
 
 #[tokio::test]
@@ -123,7 +138,10 @@ async fn an_import_that_meets_a_full_queue_continues_where_it_stopped() {
     let stopped = cluster.call(&["submit", "--import", &path]);
     assert!(stopped.code == 1 && stopped.err.contains("line 5: "), "{}", stopped.err);
     cluster.run("limit default --none --yes");
+    cluster.run("down");
+    cluster.up();
     assert_eq!(import(&cluster, &path), (5, 4));
+    assert_eq!(import(&cluster, &path), (9, 0), "a finished import is forgotten");
 }
 
 #[tokio::test]
@@ -135,8 +153,9 @@ async fn an_import_continues_without_its_refused_line_although_other_groups_went
     let path = write_lines(&cluster, "jobs.jsonl", (0..2).map(line).chain([refused]).chain((2..18).map(line)));
     let stopped = cluster.call(&["submit", "--import", &path]);
     assert!(stopped.err.contains("line 3: "), "{stopped:?}");
-    let key = stopped.err.split_whitespace().last().unwrap();
-    write_lines(&cluster, "jobs.jsonl", (0..18).map(line));
-    cluster.run(&format!("submit --import {path} --idempotency-key {key}"));
+    write_lines(&cluster, "jobs.jsonl", (1..18).map(|number| json!({"handler": "echo", "payload": number})));
+    assert!(cluster.call(&["submit", "--import", &path]).err.contains("--start-over"));
+    import(&cluster, &write_lines(&cluster, "corrected.jsonl", (0..18).map(line)));
     assert_eq!(export(&cluster, "").len(), 1 + 18);
+    assert_eq!(import(&cluster, &path), (17, 0), "no group remembers the import");
 }

@@ -5,16 +5,16 @@
 
 use std::collections::BTreeMap;
 
-use raftdeck_shared::wire;
-use serde::Serialize;
+use raftdeck_shared::{parse_errors::character_at, wire};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json, value::RawValue};
 
-use crate::{error::Error, jobs::Job, new_job::NewJob, route::from_json};
+use crate::{error::Error, jobs::Job, new_job::NewJob, progress::FinishedStep, route::from_json};
 
 /// A line fits the largest payload and result, even if JSON takes six bytes for each of theirs.
 pub const IMPORTED_LINE_BYTES_MAX: u64 = 8 << 20;
 
-/// The exported fields that say what has become of a job. Its copy starts afresh.
+/// The exported fields that say what has become of a job. Its copy starts afresh, apart from its steps.
 const OUTCOME: [&str; 17] = [
     "id",
     "state",
@@ -84,6 +84,9 @@ fn options_of(job: &wire::Job, now_ms: u64) -> BTreeMap<&'static str, Value> {
 
 /// Returns whether a job still holds its unique key.
 fn holds(job: &wire::Job, unique: &wire::Unique, now_ms: u64) -> bool {
+    if job.cancel_requested || job.state() == wire::JobState::Cancelled {
+        return false;
+    }
     if unique.period_ms > 0 {
         return now_ms < job.submitted_at_ms.saturating_add(unique.period_ms);
     }
@@ -95,48 +98,82 @@ fn holds(job: &wire::Job, unique: &wire::Unique, now_ms: u64) -> bool {
 #[derive(Debug, PartialEq)]
 pub struct Line {
     pub job: wire::NewJob,
-    /// Names the job from which the line was exported, whatever became of it later.
-    pub origin: Option<String>,
-    /// The exported job was completed or cancelled, so nobody expects it to run.
-    pub was_closed: bool,
+    /// The job from which the line was exported.
+    pub origin: Option<Origin>,
+    /// The steps that the exported job had recorded.
+    pub steps: Vec<wire::Step>,
+    /// The exported job was completed or cancelled, or has expired, so nobody expects it to run.
+    pub is_closed: bool,
+}
+
+/// Names an exported job, whatever became of it later.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Origin {
+    pub id: u64,
+    pub submitted_at_ms: u64,
+}
+
+/// The fields of [`OUTCOME`] that matter to a copy.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Past {
+    id: Option<u64>,
+    submitted_at_ms: u64,
+    state: String,
+    cancel_requested: bool,
+    progress: Option<PastProgress>,
+}
+
+#[derive(Deserialize)]
+struct PastProgress {
+    steps: Vec<FinishedStep>,
 }
 
 /// Reads a line.
 ///
 /// # Errors
 /// The line is malformed. Only a node checks the limits.
-pub fn read(line: &str) -> Result<Line, String> {
+pub fn read(line: &str, now_ms: u64) -> Result<Line, String> {
     if !line.trim_start().starts_with('{') {
-        return Err(r#"expected one JSON object on each line, such as {"handler": "echo", "payload": "hi"}"#.into());
+        let expected = r#"expected one JSON object on each line, such as {"handler": "echo", "payload": "hi"}"#;
+        return Err(format!("{expected}{}", character_at(line, 0)));
     }
     // The parser counts lines within our one line.
     let explain = |refusal: Error| refusal.error.replace(" at line 1 column ", " at column ");
     let mut fields: BTreeMap<String, Box<RawValue>> = from_json(line.as_bytes()).map_err(explain)?;
-    let text = |name: &str| fields.get(name).map(|value| value.get());
-    let origin = text("id").zip(text("submitted_at_ms")).map(|(id, submitted_at_ms)| format!("{id} {submitted_at_ms}"));
-    let was_closed =
-        matches!(text("state"), Some(r#""completed""# | r#""cancelled""#)) || text("cancel_requested") == Some("true");
-    let was_retryable = text("state") == Some(r#""retryable""#);
     // On any other line, a field such as `unique_key` is meant as an option, and must not be dropped.
-    let is_exported = fields.contains_key("submitted_at_ms");
-    let job = if is_exported {
-        fields.retain(|name, _| !OUTCOME.contains(&name.as_str()));
-        from_json(&serde_json::to_vec(&fields).expect("the keys are texts"))
-    } else {
-        from_json(line.as_bytes())
-    };
+    if !fields.contains_key("submitted_at_ms") {
+        let job = from_json(line.as_bytes()).and_then(|job: NewJob| job.into_wire(None)).map_err(explain)?;
+        return Ok(Line { job, origin: None, steps: Vec::new(), is_closed: false });
+    }
+    let past: Past = from_json(line.as_bytes()).map_err(explain)?;
+    fields.retain(|name, _| !OUTCOME.contains(&name.as_str()));
+    let job = from_json(&serde_json::to_vec(&fields).expect("the keys are texts"));
     let mut job = job.and_then(|job: NewJob| job.into_wire(None)).map_err(explain)?;
     // The job held back the later ones with its ordering key. A delayed copy would let them pass.
-    if was_retryable && !job.key.is_empty() {
+    if past.state == "retryable" && !job.key.is_empty() {
         job.run_at_ms = None;
     }
-    if origin.is_some() {
-        job.after.iter().try_for_each(check_carries_over)?;
-    }
-    Ok(Line { job, origin, was_closed })
+    let steps = past.progress.into_iter().flat_map(|progress| progress.steps).map(FinishedStep::into_wire);
+    let has_expired = job.expires_ms.is_some_and(|ms| past.submitted_at_ms.saturating_add(ms) <= now_ms);
+    Ok(Line {
+        job,
+        origin: past.id.map(|id| Origin { id, submitted_at_ms: past.submitted_at_ms }),
+        steps: steps.collect::<Result<_, _>>().map_err(explain)?,
+        is_closed: matches!(&*past.state, "completed" | "cancelled") || past.cancel_requested || has_expired,
+    })
 }
 
-/// Refuses a dependency of an exported job that would mean something else after the import.
+impl Line {
+    /// Checks that a copy of an exported job would wait for the same things.
+    ///
+    /// # Errors
+    /// One of its dependencies would mean something else after the import.
+    pub fn check_dependencies(&self) -> Result<(), String> {
+        self.job.after.iter().filter(|_| self.origin.is_some()).try_for_each(check_carries_over)
+    }
+}
+
 fn check_carries_over(wire::After { job, batch, if_failed, .. }: &wire::After) -> Result<(), String> {
     if *job > 0 {
         return Err(format!(
@@ -158,6 +195,10 @@ mod tests {
     use proptest::{collection::vec, prelude::*};
 
     use super::*;
+
+    fn read(line: &str) -> Result<Line, String> {
+        super::read(line, 0).and_then(|line| line.check_dependencies().map(|()| line))
+    }
 
     fn exported(new: &wire::NewJob) -> String {
         line_of(listed(new), 0)
@@ -205,7 +246,8 @@ mod tests {
             let job = wire::NewJob { payload: payload.into(), ..job_with_every_option() };
             let line = exported(&job);
             prop_assert_eq!(line.matches('\n').count(), 1);
-            prop_assert_eq!(read(&line), Ok(Line { job, origin: Some("7 0".into()), was_closed: true }));
+            let origin = Some(Origin { id: 7, submitted_at_ms: 0 });
+            prop_assert_eq!(read(&line), Ok(Line { job, origin, steps: Vec::new(), is_closed: true }));
         }
     }
 
@@ -251,7 +293,7 @@ mod tests {
     fn a_job_that_was_cancelled_is_closed_like_a_completed_one() {
         for (state, is_closed) in [("completed", true), ("cancelled", true), ("discarded", false), ("running", false)] {
             let line = json!({"id": 1, "submitted_at_ms": 1, "state": state, "handler": "h"});
-            assert_eq!(read(&line.to_string()).unwrap().was_closed, is_closed, "{state}");
+            assert_eq!(read(&line.to_string()).unwrap().is_closed, is_closed, "{state}");
         }
     }
 
@@ -260,8 +302,23 @@ mod tests {
         let running = wire::Job { state: wire::JobState::Running.into(), ..listed(&job_with_every_option()) };
         for cancel_requested in [false, true] {
             let line = line_of(wire::Job { cancel_requested, ..running.clone() }, 0);
-            assert_eq!(read(&line).unwrap().was_closed, cancel_requested);
+            assert_eq!(read(&line).unwrap().is_closed, cancel_requested);
         }
+    }
+
+    #[test]
+    fn a_job_is_closed_once_its_expiry_has_passed() {
+        let line = r#"{"id": 1, "submitted_at_ms": 100, "state": "available", "handler": "h", "expires_ms": 50}"#;
+        assert_eq!([149, 150].map(|now_ms| super::read(line, now_ms).unwrap().is_closed), [false, true]);
+    }
+
+    #[test]
+    fn recorded_steps_carry_over() {
+        let step = |name: &str, value: &'static [u8]| wire::Step { name: name.into(), value: value.into() };
+        let steps = vec![step("binary", b"\xff"), step("empty", b""), step("pay", b"{\"id\": 7}")];
+        let progress = wire::Progress { steps: steps.clone(), done: 1, total: 2, log: vec!["line".into()] };
+        let job = wire::Job { progress: Some(progress.into()), ..listed(&job_with_every_option()) };
+        assert_eq!(read(&line_of(job, 0)).unwrap().steps, steps);
     }
 
     #[test]

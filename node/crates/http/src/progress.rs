@@ -65,11 +65,17 @@ struct Report {
 /// A completed step. Later attempts receive it with their claim, so they can skip it.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct FinishedStep {
+pub(crate) struct FinishedStep {
     name: String,
     value: Option<Data>,
     /// A binary value in base64. Use instead of `value`.
     value_base64: Option<String>,
+}
+
+impl FinishedStep {
+    pub(crate) fn into_wire(self) -> Result<wire::Step, Error> {
+        Ok(wire::Step { name: self.name, value: bytes("step.value", self.value, self.value_base64)? })
+    }
 }
 
 async fn report(call: HttpCall, Report { token, done, total, step, log }: Report) -> Result<Changed, Error> {
@@ -78,9 +84,7 @@ async fn report(call: HttpCall, Report { token, done, total, step, log }: Report
         return Err(Error::in_field("total", "it is required with done"));
     }
     let mut progress = wire::Progress { done: done.unwrap_or(0), total: total.unwrap_or(0), ..Default::default() };
-    if let Some(FinishedStep { name, value, value_base64 }) = step {
-        progress.steps.push(wire::Step { name, value: bytes("step.value", value, value_base64)? });
-    }
+    progress.steps.extend(step.map(FinishedStep::into_wire).transpose()?);
     if let Some(Message(text)) = log {
         // A job only keeps its last log lines, so drop the earlier ones and truncate long lines.
         let last_lines = text.lines().rev().take(LOG_LINES_MAX);

@@ -24,7 +24,7 @@ use crate::{
     },
     ops::*,
     schedule::Extras,
-    state::{batch_runs::FailedRun, lease::Lease},
+    state::{batch_runs::FailedRun, imports::ImportStep, lease::Lease},
 };
 
 type NewJobs<'a> = Cow<'a, [(NewJob, Vec<JobOption>)]>;
@@ -86,6 +86,7 @@ pub enum Field<'a> {
     /// The ack at this position has no result.
     LacksResult(usize),
     PurgedRuns(Cow<'a, [FailedRun]>),
+    Import(Cow<'a, ImportStep>),
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -97,6 +98,7 @@ impl<'a> Field<'a> {
     fn added_to(op: &'a Op) -> Vec<Field<'a>> {
         match op {
             Op::Trim(trim) if !trim.expiries.is_empty() => vec![Field::TrimExpiries(Borrowed(&trim.expiries))],
+            Op::Submit(Submit { import: Some(step), .. }) => vec![Field::Import(Borrowed(step))],
             Op::SetLimits(set) => {
                 let max_wait = set.limits.max_wait_ms.map(Field::MaxWait);
                 max_wait.into_iter().chain(set.limits.max_discarded_ppm.map(Field::MaxDiscarded)).collect()
@@ -136,6 +138,10 @@ impl<'a> Field<'a> {
             Field::PurgedRuns(runs) => {
                 let Op::Submit(Submit { read: Some(read), .. }) = op else { return Err(MisplacedField) };
                 read.purged_runs = runs.into_owned();
+            }
+            Field::Import(step) => {
+                let Op::Submit(submit) = op else { return Err(MisplacedField) };
+                submit.import = Some(Box::new(step.into_owned()));
             }
         }
         Ok(())
@@ -209,7 +215,7 @@ impl<'a> Logged<'a> {
     /// Picks the oldest variant that can represent the operation, ignoring its added fields (see [`Field`]).
     fn without_new_fields(op: &'a Op) -> Logged<'a> {
         match op {
-            Op::Submit(submit @ Submit { jobs, read }) => match read {
+            Op::Submit(submit @ Submit { jobs, read, import: _ }) => match read {
                 Some(read) => Logged::SubmitChecked(Borrowed(jobs), Borrowed(read)),
                 None if submit.options().next().is_some() => Logged::SubmitWith(Borrowed(jobs)),
                 None => Logged::Submit(PlainJobs(Borrowed(jobs))),
@@ -266,7 +272,7 @@ impl<'a> Logged<'a> {
             }
             Logged::Submit(PlainJobs(jobs)) | Logged::SubmitWith(jobs) => Op::Submit(Submit::with_options(jobs.into())),
             Logged::SubmitChecked(jobs, read) => {
-                Op::Submit(Submit { jobs: jobs.into(), read: Some(read.into_owned()) })
+                Op::Submit(Submit { read: Some(read.into_owned()), ..Submit::with_options(jobs.into()) })
             }
             Logged::Claim(claim) => Op::Claim(claim.into_owned()),
             Logged::ClaimInTurn(claim) => Op::Claim(Claim { round_robin: true, ..claim.into_owned() }),

@@ -70,6 +70,9 @@ pub const STEP_MOVES_MAX: u32 = 1_000;
 pub const EXTRA_MOVES_MAX: u32 = 16;
 /// Number of steps of log time backwards that we remember.
 pub const REWINDS_KEPT: usize = 100;
+
+/// How many unfinished imports a group remembers for each user.
+pub const IMPORTS_MAX: usize = 1000;
 /// If log time goes back by less than this, no scheduled run is repeated. As in cron, a longer step counts as the
 /// correction of a clock that was plainly wrong, and a time that has run too early runs again when it really comes.
 pub const SMALL_REWIND_MS: Millis = Millis(3 * 60 * 60 * 1000);

@@ -167,6 +167,9 @@ impl Jobs {
             &mut self.limited.sweeps,
             &mut self.rotations.table,
             &mut self.rewinds.table,
+            &mut self.rewinds.jumps,
+            &mut self.schedules.runs,
+            &mut self.imports,
             &mut self.ledger.shares,
             &mut self.ledger.charges,
         ]
@@ -299,6 +302,8 @@ impl Jobs {
             self.limited.sweeps.digest(),
             self.rotations.table.digest(),
             self.rewinds.table.digest(),
+            self.rewinds.jumps.digest(),
+            self.imports.digest(),
             self.ledger.shares.digest(),
             self.ledger.charges.digest(),
         ];

@@ -172,8 +172,8 @@ impl Service for Jobs {
         self.begin_rewind(rewind);
     }
 
-    fn jump(&mut self, index: u64, by_ms: Millis) {
-        self.rewinds.reverse(index, by_ms);
+    fn jump(&mut self, at: At, by_ms: Millis) {
+        self.follow_jump(at, by_ms);
     }
 
     fn set_format(&mut self, format: LogFormat) {

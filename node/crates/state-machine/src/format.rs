@@ -91,6 +91,12 @@ pub enum Feature {
     RequiredInputs,
     /// A batch that has failed starts afresh when its name is used again.
     BatchRuns,
+    /// A schedule remembers which times it has run. Only a jump of a similar length reverses an open step back.
+    SettledSteps,
+    /// A unique key belongs to a handler, and a cancellation releases it. A replacement must wait for the same things.
+    KeysOfHandlers,
+    /// A submit may record how far its import has got.
+    Imports,
 }
 
 impl Feature {
@@ -121,7 +127,11 @@ impl Feature {
             | Feature::FixedMaxAttempts
             | Feature::RatesKeepStarts
             | Feature::ClosedAccess => LogFormat(9),
-            Feature::RequiredInputs | Feature::BatchRuns => LogFormat(10),
+            Feature::RequiredInputs
+            | Feature::BatchRuns
+            | Feature::SettledSteps
+            | Feature::KeysOfHandlers
+            | Feature::Imports => LogFormat(10),
         }
     }
 }

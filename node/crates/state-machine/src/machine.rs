@@ -172,7 +172,7 @@ impl<S: Service> Machine<S> {
         if by_ms > Millis::ZERO {
             self.service.rewind(Rewind { index: self.applied, to_ms: self.now, by_ms, skipped });
         } else if skipped != skipped_before {
-            self.service.jump(self.applied, skipped.ahead_of(skipped_before));
+            self.service.jump(At { index: self.applied, now: self.now }, skipped.ahead_of(skipped_before));
         }
     }
 

@@ -101,8 +101,8 @@ pub trait Service: Clone + fmt::Debug + Default + Send + 'static {
     /// Called when log time has gone back. Steady time is not affected.
     fn rewind(&mut self, _rewind: Rewind) {}
 
-    /// Called when log time has jumped forwards at the entry `index`, beyond the time that is known to have passed.
-    fn jump(&mut self, _index: u64, _by_ms: Millis) {}
+    /// Called when log time has jumped forwards at an entry, beyond the time that is known to have passed.
+    fn jump(&mut self, _at: At, _by_ms: Millis) {}
 
     /// Called when the log format is raised, and during a restore.
     fn set_format(&mut self, _format: LogFormat) {}

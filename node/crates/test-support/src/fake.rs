@@ -251,6 +251,7 @@ macro_rules! services_with {
                 get(GetRequest) -> GetReply;
                 list(ListRequest) -> ListReply;
                 check_jobs(CheckJobsRequest) -> CheckJobsReply;
+                imports(ImportsRequest) -> ImportsReply;
                 limits(LimitsRequest) -> LimitsReply;
                 schedules(SchedulesRequest) -> SchedulesReply;
                 workers(WorkersRequest) -> WorkersReply;

@@ -54,6 +54,11 @@ pub(super) fn choice<T: Default + FromStr<Err = Invalid>>(word: &str) -> Result<
     word.parse().map_err(invalid)
 }
 
+pub(super) fn progress(wire::Progress { steps, done, total, log }: wire::Progress) -> Box<Progress> {
+    let steps = steps.into_iter().map(|step| (step.name.into(), step.value)).collect();
+    Box::new(Progress { steps, done, total, log })
+}
+
 pub(super) fn lease(lease: Option<wire::LeaseRef>) -> Result<Lease, Status> {
     let lease = lease.ok_or_else(|| Status::invalid_argument("the request has no lease"))?;
     Ok(Lease { job: JobId(lease.job), token: LeaseToken(lease.token) })

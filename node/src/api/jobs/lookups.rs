@@ -1,5 +1,5 @@
 //! Operations that need the leader to read something before proposing them: retries, submits that name parents, a
-//! batch or a lock, and new schedules. The `raftdeck_jobs` crate interprets the results, in `leader/lookup.rs` and
+//! batch or a lock, new schedules, and limits. The `raftdeck_jobs` crate interprets the results, in `leader/lookup.rs` and
 //! `ops/submit_checked.rs`.
 
 use std::collections::BTreeSet;
@@ -25,7 +25,7 @@ impl Leader {
     /// Returns whether the leader must read something before proposing this operation.
     pub(super) fn needs_lookup(&self, op: &Op) -> bool {
         match op {
-            Op::Retry(_) => true,
+            Op::Retry(_) | Op::SetLimits(_) => true,
             Op::Submit(submit) => submit.needs_check() || !submit.batches().is_empty(),
             // Schedule names are unique across groups. Group 1 has no queues, so a clash takes at least three groups.
             Op::SetSchedule(_) => self.group.group_count() > 2,
@@ -59,6 +59,10 @@ impl Leader {
                     Op::Submit(submit) => self.submit_checked(submit, &proposal, caller).await?,
                     Op::SetSchedule(set) => {
                         schedule_names::set_unique(&self.forwarder, &self.group, &set.name, &proposal).await?
+                    }
+                    Op::SetLimits(set) if !details.force => {
+                        self.group.check_none_lifted(set).await?;
+                        self.group.propose(proposal.clone()).await?
                     }
                     _ => self.group.propose(proposal.clone()).await?,
                 };

@@ -55,7 +55,9 @@ fn check_times(job: &NewJob, options: &[JobOption], jitter_ms: Millis, now: LogT
 fn check_unique_keys(submit: &Submit) -> Result<(), Invalid> {
     let [(first, options), others @ ..] = &submit.jobs[..] else { return Ok(()) };
     let Some(unique) = unique_of(options).filter(|unique| unique.if_exists == IfExists::Return) else { return Ok(()) };
-    let share_key = others.iter().all(|(job, options)| job.queue == first.queue && unique_of(options) == Some(unique));
+    let share_key = others.iter().all(|(job, options)| {
+        (&job.queue, &job.handler) == (&first.queue, &first.handler) && unique_of(options) == Some(unique)
+    });
     if !share_key || others.iter().all(|(job, _)| job.payload == first.payload) {
         return Ok(());
     }

@@ -22,6 +22,7 @@ mod convert;
 mod exclusions;
 mod group;
 pub(super) mod http;
+mod imports;
 mod leader;
 mod lookups;
 mod mistakes;

@@ -60,7 +60,7 @@ pub(super) struct Details {
     pub(super) lease_ms: Millis,
     /// The job that the operation targets, if it targets exactly one.
     pub(super) job: Option<JobId>,
-    /// Whether a retry is forced.
+    /// Whether a retry is forced, or new limits may remove others.
     pub(super) force: bool,
     /// Whether a retry leaves a blocked job blocked.
     pub(super) keep_waiting: bool,

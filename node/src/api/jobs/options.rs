@@ -18,11 +18,15 @@ use crate::api::call::refusal::invalid;
 /// # Errors
 /// Fails if a job is malformed.
 pub(super) fn submit(jobs: Vec<wire::NewJob>) -> Result<Op, Status> {
+    bulk(jobs).map(Op::Submit)
+}
+
+pub(super) fn bulk(jobs: Vec<wire::NewJob>) -> Result<Submit, Status> {
     let job = |mut job: wire::NewJob| {
         let options = options(&mut job)?;
         Ok::<_, Status>((new_job(job)?, options))
     };
-    Ok(Op::Submit(Submit::with_options(jobs.into_iter().map(job).collect::<Result<_, _>>()?)))
+    Ok(Submit::with_options(jobs.into_iter().map(job).collect::<Result<_, _>>()?))
 }
 
 pub(super) fn options(job: &mut wire::NewJob) -> Result<Vec<JobOption>, Status> {
@@ -190,9 +194,11 @@ pub(super) fn check_parents(op: &Op, groups: usize) -> Result<(), Status> {
 pub(super) fn refused(refusal: &SubmitRefusal) -> Status {
     let text = refusal.to_string();
     match refusal {
-        SubmitRefusal::KeyConflict { .. } | SubmitRefusal::NotUnique { .. } | SubmitRefusal::NotReplaceable { .. } => {
-            Status::already_exists(text)
-        }
+        SubmitRefusal::KeyConflict { .. }
+        | SubmitRefusal::NotUnique { .. }
+        | SubmitRefusal::NotReplaceable { .. }
+        | SubmitRefusal::ReplacementDiffers { .. }
+        | SubmitRefusal::ImportOvertaken => Status::already_exists(text),
         SubmitRefusal::UnknownParent { .. } | SubmitRefusal::UnknownBatch { .. } => Status::not_found(text),
         SubmitRefusal::ParentFailed { .. } | SubmitRefusal::ParentForgotten { .. } | SubmitRefusal::Fenced { .. } => {
             Status::out_of_range(text)

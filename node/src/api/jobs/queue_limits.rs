@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use raftdeck_cross_group::{LocalGroup as _, PeerError};
 use raftdeck_jobs::{JobId, JobState, Jobs, LimitsOutcome, Op, QueueLimits, Rate, Reply, SetLimits};
 use raftdeck_raft::Index;
 use raftdeck_shared::wire;
@@ -26,6 +27,10 @@ const WAITS_MAX: usize = 200;
 const BEHIND_MAX: usize = 5;
 
 impl Serve for wire::SetLimitsRequest {
+    fn details(&self) -> Details {
+        Details { force: self.replace, ..Details::default() }
+    }
+
     fn into_op(self) -> Result<Op, Status> {
         let limits = self.limits.ok_or_else(|| Status::invalid_argument("the request has no limits"))?;
         let rate = |rate: Option<wire::Rate>| {
@@ -53,6 +58,23 @@ impl Serve for wire::SetLimitsRequest {
 }
 
 impl Group {
+    /// Refuses new limits that leave out one which the queue has.
+    pub(super) async fn check_none_lifted(&self, set: &SetLimits) -> Result<(), PeerError> {
+        self.read_barrier(0).await?;
+        let queue = set.queue.clone();
+        let old = self.read_jobs(move |jobs, _| jobs.queue_limits(&queue)).await?;
+        let both = names_of(&old).into_iter().zip(names_of(&set.limits));
+        let lifted = Vec::from_iter(both.filter(|(_, new)| new.is_none()).filter_map(|(old, _)| old));
+        if lifted.is_empty() {
+            return Ok(());
+        }
+        Err(PeerError::invalid(format!(
+            "queue {} would lose its limit on {}; name all limits that it keeps, or set `replace` to remove the others",
+            set.queue,
+            lifted.join(", ")
+        )))
+    }
+
     pub(super) async fn read_limits(
         &self,
         request: wire::LimitsRequest,
@@ -95,6 +117,20 @@ fn waits(jobs: &Jobs, principal: &Principal) -> Vec<wire::Wait> {
         Some(wire::Wait { queue: queue.into(), key: key.into(), waiting: line.waiting.len() as u64, next, behind })
     });
     queues.chain(keys).filter(|wait| principal.may_use(&wait.queue)).take(WAITS_MAX).collect()
+}
+
+/// Returns the name of each limit that is set.
+fn names_of(limits: &QueueLimits) -> [Option<&'static str>; 7] {
+    let QueueLimits { running, rate, running_per_key, rate_per_key, waiting, max_wait_ms, max_discarded_ppm } = limits;
+    [
+        running.map(|_| "running"),
+        rate.map(|_| "rate"),
+        running_per_key.map(|_| "running_per_key"),
+        rate_per_key.map(|_| "rate_per_key"),
+        waiting.map(|_| "waiting"),
+        max_wait_ms.map(|_| "max_wait"),
+        max_discarded_ppm.map(|_| "max_discarded"),
+    ]
 }
 
 fn to_wire(queue: &str, limits: &QueueLimits) -> wire::QueueLimits {

@@ -154,6 +154,14 @@ impl Jobs for JobsService {
         check::in_all_groups(&self.forwarder, request.into_inner(), &caller).await.map(Response::new)
     }
 
+    async fn import_jobs(&self, request: Request<wire::ImportRequest>) -> Answer<wire::SubmitBulkReply> {
+        self.perform(request).await
+    }
+
+    async fn imports(&self, request: Request<wire::ImportsRequest>) -> Answer<wire::ImportsReply> {
+        self.forwarder.imports(request.get_ref(), &Caller::from_request(&request)).await.map(Response::new)
+    }
+
     async fn claim(&self, mut request: Request<wire::ClaimRequest>) -> Answer<wire::ClaimReply> {
         let wait = Caller::from_request(&request).begin_wait(&mut request.get_mut().wait_ms);
         let reply = self.perform(request).await?;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use raftdeck_jobs::{Op, Progress, Quiet, Register, Reply, Report, ReportRefusal, Worker, WorkerRefusal};
+use raftdeck_jobs::{Op, Quiet, Register, Reply, Report, ReportRefusal, Worker, WorkerRefusal};
 use raftdeck_raft::Index;
 use raftdeck_shared::wire;
 use raftdeck_state_machine::Skipped;
@@ -55,9 +55,10 @@ impl Serve for wire::QuietRequest {
 
 impl Serve for wire::ReportRequest {
     fn into_op(self) -> Result<Op, Status> {
-        let wire::Progress { steps, done, total, log } = self.progress.unwrap_or_default();
-        let steps = steps.into_iter().map(|step| (step.name.into(), step.value)).collect::<BTreeMap<_, _>>();
-        Ok(Op::Report(Report { lease: lease(self.lease)?, progress: Box::new(Progress { steps, done, total, log }) }))
+        Ok(Op::Report(Report {
+            lease: lease(self.lease)?,
+            progress: super::convert::progress(self.progress.unwrap_or_default()),
+        }))
     }
 
     fn to_reply(_: Details, index: Index, reply: Reply) -> Result<wire::ReportReply, Status> {

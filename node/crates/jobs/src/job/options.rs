@@ -55,7 +55,7 @@ pub enum JobOption {
         lock: Name,
         token: i64,
     },
-    /// Only in a record: the progress that workers have reported.
+    /// The progress that workers have reported. Of all requests, only an import has it.
     Progress(Box<Progress>),
     /// Only in a record: an [`After`](Self::After) whose job has finished. `state` is `None` if the outcome is unknown.
     Parent {
@@ -251,8 +251,8 @@ pub(crate) fn validate(options: &[JobOption]) -> Result<(), Invalid> {
         JobOption::Batch(batch) | JobOption::AfterBatch { batch, .. } => name(Subject::BatchName, batch),
         JobOption::Suspended => at_most(Subject::NumberOfConditionsOfSuspendedJob, conditions, 0, ""),
         JobOption::Fence { lock, .. } => between(Subject::LockName, lock.len(), 1, KEY_BYTES_MAX, " bytes"),
+        JobOption::Progress(progress) => crate::ops::validate_progress(progress),
         JobOption::After { .. }
-        | JobOption::Progress(_)
         | JobOption::Parent { .. }
         | JobOption::BatchEnded { .. }
         | JobOption::Scheduled { .. }

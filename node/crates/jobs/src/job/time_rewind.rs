@@ -4,7 +4,7 @@
 //! clocks, so that it keeps its length. A run-at time that a client gave stays as it is.
 //!
 //! The step back may itself be the error, as when a machine boots with its clock in 1970. The job therefore remembers
-//! how far it was moved. If log time has jumped forwards by about as much when the job next changes, the job gets its
+//! how far it was moved. If jumps forwards have reversed about as much when the job next changes, the job gets its
 //! original times back. A duration that began while the clocks were behind is then moved forwards with them.
 
 use raftdeck_state_machine::{At, Rewind, Skipped};

@@ -13,7 +13,7 @@ use crate::{
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Unique {
-    /// The unique key, scoped to the job's queue.
+    /// The unique key, scoped to the job's queue and handler.
     pub key: Name,
     pub until: Until,
     pub if_exists: IfExists,

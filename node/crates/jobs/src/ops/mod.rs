@@ -379,6 +379,8 @@ impl Operation for Op {
 
     fn free_space_percent(&self) -> u64 {
         match self {
+            // The end of an import stores nothing.
+            Self::Submit(submit) if submit.jobs.is_empty() => 0,
             Self::Submit(_)
             | Self::SetSchedule(_)
             | Self::RunSchedule(_)

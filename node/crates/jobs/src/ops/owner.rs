@@ -13,14 +13,19 @@ use crate::{
 };
 
 impl Op {
-    /// Makes `user` the owner of the leases, session or idempotency keys that this operation creates. Call it after
+    /// Makes `user` the owner of the leases, session, idempotency keys or import that this operation creates. Call it after
     /// [`Op::validate`].
     pub fn assign_to(&mut self, user: &str) {
         let assign_key = |job: &mut NewJob| {
             job.idempotency_key = job.idempotency_key.take().map(|key| idempotency::of_user(user, &key));
         };
         match self {
-            Op::Submit(submit) => submit.jobs.iter_mut().for_each(|(job, _)| assign_key(job)),
+            Op::Submit(submit) => {
+                submit.jobs.iter_mut().for_each(|(job, _)| assign_key(job));
+                if let Some(step) = &mut submit.import {
+                    step.user = user.into();
+                }
+            }
             Op::Claim(Claim { worker, .. }) | Op::Register(Register { worker, .. }) => {
                 *worker = format!("{user}/{worker}").into();
             }

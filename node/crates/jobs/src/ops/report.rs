@@ -33,6 +33,16 @@ pub enum ReportRefusal {
     TooLarge { steps: usize, bytes: usize },
 }
 
+pub(crate) fn validate_progress(progress: &Progress) -> Result<(), Invalid> {
+    let Progress { steps, done, total, log } = progress;
+    at_most(Subject::ListOfSteps, steps.len(), STEPS_MAX, " steps")?;
+    steps.keys().try_for_each(|step| name(Subject::StepName, step))?;
+    at_most(Subject::SumOfSteps, progress.step_bytes(), STEP_BYTES_MAX, " bytes")?;
+    at_most(Subject::Progress, done, total, "")?;
+    at_most(Subject::Log, log.len(), LOG_LINES_MAX, " lines")?;
+    log.iter().try_for_each(|line| at_most(Subject::LogLine, line.len(), LOG_LINE_BYTES_MAX, " bytes"))
+}
+
 impl JobOp for Report {
     type Reply = Result<(), ReportRefusal>;
 
@@ -41,13 +51,7 @@ impl JobOp for Report {
     }
 
     fn validate(&self) -> Result<(), Invalid> {
-        let Progress { steps, done, total, log } = &*self.progress;
-        at_most(Subject::ListOfSteps, steps.len(), STEPS_MAX, " steps")?;
-        steps.keys().try_for_each(|step| name(Subject::StepName, step))?;
-        at_most(Subject::SumOfSteps, self.progress.step_bytes(), STEP_BYTES_MAX, " bytes")?;
-        at_most(Subject::Progress, done, total, "")?;
-        at_most(Subject::Log, log.len(), LOG_LINES_MAX, " lines")?;
-        log.iter().try_for_each(|line| at_most(Subject::LogLine, line.len(), LOG_LINE_BYTES_MAX, " bytes"))
+        validate_progress(&self.progress)
     }
 
     fn weight_bytes(&self) -> usize {

@@ -53,7 +53,8 @@ impl Jobs {
         if self.outdated_parent(parents).is_some() {
             return Err(RetryRefusal::Outdated { job: id });
         }
-        let holder = record.options.unique().and_then(|unique| self.holder(&record.queue, unique, at.now));
+        let holder =
+            record.options.unique().and_then(|unique| self.holder(&record.queue, &record.handler, &unique.key, at.now));
         if let Some(holder) = holder.filter(|holder| holder.id != id && !force) {
             return Err(RetryRefusal::NotUnique { job: id, holder: holder.id });
         }

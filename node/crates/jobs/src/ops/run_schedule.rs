@@ -121,17 +121,19 @@ impl Jobs {
             RunPlan::CancelAndSubmit(job) | RunPlan::Supersede(job) => self.live.get(&job),
             RunPlan::Submit | RunPlan::SubmitAfter(_) => None,
         };
-        // The job that the run cancels is no obstacle if that frees its unique key. A running job keeps the key until
-        // it stops, and a time-limited key outlasts its job. Superseding a job frees the key in either case.
+        // The job that the run cancels is no obstacle if that frees its unique key. In an older log format, a
+        // running job keeps the key until it stops, and a time-limited key outlasts its job, unless it is superseded.
         let freeing_its_key = cancelled.filter(|job| {
             let has_period = job.options.unique().is_some_and(|unique| matches!(unique.until, Until::Time { .. }));
-            matches!(plan, RunPlan::Supersede(_)) || (job.state != JobState::Running && !has_period)
+            self.format.has(raftdeck_state_machine::Feature::KeysOfHandlers)
+                || matches!(plan, RunPlan::Supersede(_))
+                || (job.state != JobState::Running && !has_period)
         });
         let queue = &schedule.job.queue;
         let options = &schedule.extras.options;
         for option in options {
             if let JobOption::Unique(unique) = option
-                && let Some(holder) = self.holder(queue, unique, at.now)
+                && let Some(holder) = self.holder_for(&schedule.job, options, unique, at.now)
                 && freeing_its_key.as_ref().is_none_or(|job| job.id != holder.id)
             {
                 return Err(RunRefusal::Duplicate);

@@ -9,7 +9,11 @@ use raftdeck_types::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::{Readings, job_op::JobOp, submit_with::ParentsRead};
+use super::{
+    Readings,
+    job_op::JobOp,
+    submit_with::{ParentsRead, UniqueInBulk},
+};
 use crate::{
     job::{
         Job,
@@ -19,7 +23,7 @@ use crate::{
         options::{self, JobOption, JobOptions},
     },
     limits::{BULK_BYTES_MAX, BULK_JOBS_MAX},
-    state::{Jobs, idempotency::IdempotencyEntry},
+    state::{Jobs, idempotency::IdempotencyEntry, imports::ImportStep, unique::FixedPart},
 };
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,6 +32,8 @@ pub struct Submit {
     pub jobs: Vec<(NewJob, Vec<JobOption>)>,
     /// What the leader has looked up, if any job names a parent or a lock.
     pub read: Option<Readings>,
+    /// Set if the jobs are lines of an import. There may then be no jobs.
+    pub import: Option<Box<ImportStep>>,
 }
 
 /// Why a submit was refused. None of its jobs are created.
@@ -62,16 +68,29 @@ pub enum SubmitRefusal {
         "{0}, and counts for a whole bulk if they have finished; submit fewer jobs at once, or use --wait-for (wait_only)"
     )]
     ResultsTooLarge(MissingResult),
+    #[error(
+        "job {job} has the unique key {key:?} and {part}, which a replacement cannot change; cancel that job first"
+    )]
+    ReplacementDiffers { key: Name, job: JobId, part: FixedPart },
+    #[error("another run of this import has got further")]
+    ImportOvertaken,
 }
 
 impl JobOp for Submit {
     type Reply = Result<Vec<Submitted>, SubmitRefusal>;
 
     fn describe(&self) -> String {
-        format!("submit {}", super::counted(self.jobs.len(), "job"))
+        if self.jobs.is_empty() {
+            "end an import".into()
+        } else {
+            format!("submit {}", super::counted(self.jobs.len(), "job"))
+        }
     }
 
     fn validate(&self) -> Result<(), Invalid> {
+        if self.jobs.is_empty() && self.import.is_some() {
+            return Ok(());
+        }
         self.jobs.iter().try_for_each(|(_, options)| options::validate(options))?;
         at_most(Subject::NumberOfDifferentFencesInBulk, self.fences().len(), 1, "")?;
         validate_bulk(self.jobs.iter().map(|(job, _)| job))
@@ -84,10 +103,17 @@ impl JobOp for Submit {
     }
 
     fn apply(&self, jobs: &mut Jobs, at: At, events: &mut Vec<JobEvent>) -> Self::Reply {
-        match &self.read {
+        if self.import.as_ref().is_some_and(|step| !jobs.is_next_step(step)) {
+            return Err(SubmitRefusal::ImportOvertaken);
+        }
+        let submitted = match &self.read {
             Some(read) => read.apply(self, jobs, at, events),
             None => jobs.submit(self.each(), None, at, events),
+        }?;
+        if let Some(step) = &self.import {
+            jobs.record_import(step, at);
         }
+        Ok(submitted)
     }
 }
 
@@ -97,7 +123,7 @@ impl Submit {
     }
 
     pub fn with_options(jobs: Vec<(NewJob, Vec<JobOption>)>) -> Submit {
-        Submit { jobs, read: None }
+        Submit { jobs, read: None, import: None }
     }
 }
 
@@ -139,7 +165,7 @@ impl Jobs {
         // Track what the earlier jobs of this bulk would create. `in_bulk` maps each idempotency key to its request
         // digest and job, and `next_id` is the id that the next new job would get.
         let mut in_bulk: BTreeMap<&str, (u64, JobId)> = BTreeMap::new();
-        let mut unique_in_bulk: BTreeMap<(&str, &str), JobId> = BTreeMap::new();
+        let mut unique_in_bulk = UniqueInBulk::new();
         let mut new_batches = Vec::new();
         let mut by_queue: BTreeMap<&str, u64> = BTreeMap::new();
         let mut next_id = self.next_id;
@@ -162,7 +188,7 @@ impl Jobs {
             // Nor is a job created if another job holds its unique key. Otherwise it must fit into its queue.
             let mut holder = None;
             for option in options {
-                holder = self.check_option(new, option, &mut unique_in_bulk, next_id, read, at)?;
+                holder = self.check_option(new, (option, options), &mut unique_in_bulk, next_id, read, at)?;
                 if holder.is_some() {
                     break;
                 }

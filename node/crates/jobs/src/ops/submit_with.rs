@@ -7,6 +7,7 @@ use raftdeck_types::{JobId, JobState, LogTime, Name, scoped};
 
 use super::{Submit, SubmitRefusal};
 use crate::{
+    FixedPart,
     job::{
         Job,
         inputs::read_parents,
@@ -19,6 +20,9 @@ use crate::{
 
 /// The states of the parents, if the leader has looked them up.
 pub(crate) type ParentsRead<'a> = Option<&'a BTreeMap<JobId, Parent>>;
+
+/// The unique keys that the earlier jobs of a request take, each with the job's id and options.
+pub(super) type UniqueInBulk<'a> = BTreeMap<Name, (JobId, &'a [JobOption])>;
 
 impl Submit {
     /// Returns the locks and tokens that the sender must hold.
@@ -89,8 +93,8 @@ impl Jobs {
     pub(super) fn check_option<'a>(
         &self,
         new: &'a NewJob,
-        option: &'a JobOption,
-        in_bulk: &mut BTreeMap<(&'a str, &'a str), JobId>,
+        (option, options): (&'a JobOption, &'a [JobOption]),
+        in_bulk: &mut UniqueInBulk<'a>,
         next_id: JobId,
         read: ParentsRead<'_>,
         at: At,
@@ -98,19 +102,33 @@ impl Jobs {
         match option {
             JobOption::Unique(unique) => {
                 let key = unique.key.clone();
-                let holder = self.holder(&new.queue, unique, at.now).map(|holder| holder.id);
-                let holder = holder.or_else(|| in_bulk.get(&(&*new.queue, &*unique.key)).copied());
-                // An id from `self.next_id` on belongs to an earlier job of this request, which cannot have started.
-                match holder {
-                    Some(job) if unique.if_exists == IfExists::Reject => Err(SubmitRefusal::NotUnique { key, job }),
-                    Some(job) if unique.if_exists.replaces() && job < self.next_id && !self.is_replaceable(job) => {
-                        Err(SubmitRefusal::NotReplaceable { key, job })
+                let name = self.period_key(&new.queue, &new.handler, &key);
+                let earlier = in_bulk.get(&name).copied();
+                let holder = self.holder_for(new, options, unique, at.now).map(|holder| holder.id);
+                let Some(job) = holder.or(earlier.map(|(job, _)| job)) else {
+                    in_bulk.insert(name, (next_id, options));
+                    return Ok(None);
+                };
+                if unique.if_exists == IfExists::Reject {
+                    return Err(SubmitRefusal::NotUnique { key, job });
+                }
+                if !unique.if_exists.replaces() {
+                    return Ok(Some(job));
+                }
+                let differing = match (self.live.get(&job), earlier) {
+                    (Some(live), _) if self.is_replaceable(job) => {
+                        FixedPart::that_differs(&live.options, live.state == JobState::Suspended, options)
                     }
-                    Some(job) => Ok(Some(job)),
-                    None => {
-                        in_bulk.insert((&new.queue, &unique.key), next_id);
-                        Ok(None)
+                    // An earlier job of this request cannot have started.
+                    (_, Some((_, earlier))) if holder.is_none() => {
+                        let is_suspended = earlier.contains(&JobOption::Suspended);
+                        FixedPart::that_differs(&JobOptions::new(earlier.to_vec()), is_suspended, options)
                     }
+                    _ => return Err(SubmitRefusal::NotReplaceable { key, job }),
+                };
+                match differing.filter(|_| self.format.has(Feature::KeysOfHandlers)) {
+                    Some(part) => Err(SubmitRefusal::ReplacementDiffers { key, job, part }),
+                    None => Ok(Some(job)),
                 }
             }
             &JobOption::After { job, if_failed } => match self.parent(job, read) {
@@ -178,7 +196,7 @@ impl Jobs {
         let forward_ms = self.rewinds.to_forward(at.now);
         self.uniques.drop_ended(forward_ms, self.extra_moves(), &mut self.ledger);
         if let Some(unique) = unique
-            && let Some(holder) = self.holder(&new.queue, unique, at.now)
+            && let Some(holder) = self.holder_for(new, options, unique, at.now)
         {
             return self.submit_duplicate(holder, new, options, unique.if_exists, at);
         }
@@ -208,7 +226,8 @@ impl Jobs {
             None => self.start_waiting(submitted.id),
         }
         if let Some(unique) = unique {
-            self.uniques.start_period(&new.queue, unique, submitted, forward_ms, &mut self.ledger);
+            let key = self.period_key(&new.queue, &new.handler, &unique.key);
+            self.uniques.start_period(key, unique, submitted, forward_ms, &mut self.ledger);
         }
         submitted
     }

@@ -12,6 +12,7 @@
 
 mod cron;
 mod extras;
+pub(crate) mod runs;
 mod timing;
 mod zone;
 
@@ -170,13 +171,14 @@ pub(crate) struct Schedules {
     pub(crate) table: Tracked<ScheduleTable>,
     pub(crate) states: Tracked<StateTable>,
     pub(crate) fires: Tracked<FireTable>,
+    pub(crate) runs: Tracked<runs::RunTable>,
     /// The schedules, ordered by when they fire next.
     pub(crate) due: Set<(LogTime, Name)>,
     /// The parsed time zone of each schedule.
     zones: Map<Name, LoadedZone>,
 }
 
-footprint!(Schedules { table, states, fires, due, zones });
+footprint!(Schedules { table, states, fires, runs, due, zones });
 
 #[derive(Clone, Debug)]
 struct LoadedZone {
@@ -257,7 +259,8 @@ impl Schedules {
     }
 
     pub(crate) fn digest(&self) -> u64 {
-        self.table.digest().wrapping_add(self.states.digest()).wrapping_add(self.fires.digest())
+        let others = [self.states.digest(), self.fires.digest(), self.runs.digest()];
+        others.into_iter().fold(self.table.digest(), u64::wrapping_add)
     }
 
     pub(crate) fn due_ms(&self) -> Option<LogTime> {
@@ -293,6 +296,7 @@ impl Schedules {
         self.set_next(name, None);
         self.table.remove(name);
         self.states.remove(name);
+        self.runs.remove(name);
         self.zones.remove(name);
         let fires: Vec<Name> = self.history_of(name).map(|(key, _)| key.clone()).collect();
         for key in &fires {

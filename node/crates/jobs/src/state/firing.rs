@@ -3,7 +3,7 @@
 //! If a run is more than 10 s late, the schedule's catch-up policy decides whether it still runs or is recorded as
 //! missed. A manual run has no jitter or delay. Like any other run, it enters the history and obeys the overlap policy.
 //!
-//! After log time has gone back, a schedule may meet times that have already run. See [`Jobs::has_run_before_rewind`].
+//! After log time has gone back, a schedule passes over the times that have already run. See `schedule/runs.rs`.
 
 use raftdeck_state_machine::{At, Feature};
 use raftdeck_types::{JobId, JobState, LogTime, Millis, Name};
@@ -51,6 +51,10 @@ impl Jobs {
         let Some((due_ms, name)) = self.schedules.due.first().filter(|(due_ms, _)| *due_ms <= at.now).cloned() else {
             return false;
         };
+        if let Some(until_ms) = self.schedules.has_run_until(&name, due_ms) {
+            self.schedules.plan(&name, until_ms);
+            return true;
+        }
         let from_ms = self.schedules.runs_from_ms(&name, due_ms, at.now);
         let has_run = self.has_run_before_rewind(&name, due_ms, at.now);
         if due_ms < from_ms {
@@ -62,22 +66,22 @@ impl Jobs {
             if !has_run {
                 submitted.extend(self.fire(&name, due_ms, Trigger::Clock, at));
             }
+            if self.format.has(Feature::SettledSteps) {
+                self.schedules.record_run(&name, due_ms);
+            }
             self.schedules.plan(&name, due_ms);
         }
         true
     }
 
-    /// Returns whether a due time must be passed over, because it had its run before log time went back across it.
+    /// Returns whether the history shows that a due time had its run before log time went back across it. This covers
+    /// backfills, and the runs of a log before [`Feature::SettledSteps`].
     fn has_run_before_rewind(&self, name: &Name, due_ms: LogTime, now: LogTime) -> bool {
         let Some(rewind) = self.rewinds.last_across(due_ms) else { return false };
-        // After a large correction, the earlier run was far too early to count. But if log time is back where it was
-        // before the step, the step was the error.
-        if rewind.by_ms >= SMALL_REWIND_MS && now < rewind.left_at_ms() {
-            return false;
-        }
+        let is_far_behind = rewind.by_ms >= SMALL_REWIND_MS && now < rewind.left_at_ms();
         match self.schedules.fire_at(name, due_ms) {
-            Some(fire) => *fire != Fire::Missed,
-            None => self.may_have_left_history(name, due_ms),
+            Some(fire) => *fire != Fire::Missed && (!is_far_behind || self.format.has(Feature::SettledSteps)),
+            None => !is_far_behind && self.may_have_left_history(name, due_ms),
         }
     }
 
@@ -185,7 +189,7 @@ impl Jobs {
             }
             RunPlan::Supersede(last) => {
                 // End the uniqueness period of the old job's key, so that the new job is not treated as a duplicate.
-                self.end_period_of(last);
+                self.end_period_of(&self.live.expect(last));
                 self.change(last, at, |job| job.cancel(at));
                 self.submit_scheduled(name, time_ms, &job, options, at)
             }

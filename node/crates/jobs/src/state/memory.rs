@@ -37,6 +37,7 @@ footprint!(
         locks,
         rotations,
         rewinds,
+        imports,
         ledger,
         changed,
         deleted,

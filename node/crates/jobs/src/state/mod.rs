@@ -18,6 +18,7 @@ mod fairness;
 pub(crate) mod firing;
 pub(crate) mod idempotency;
 mod idempotency_table;
+pub(crate) mod imports;
 pub(crate) mod lease;
 pub(crate) mod ledger;
 pub(crate) mod limit_reached;
@@ -123,6 +124,7 @@ pub struct Jobs {
     pub(crate) locks: Tracked<LockTable>,
     pub(crate) rotations: Rotations,
     pub(crate) rewinds: Rewinds,
+    pub(crate) imports: Tracked<imports::ImportTable>,
     pub(crate) ledger: Ledger,
     pub(crate) backpressure: Backpressure,
     /// Jobs that changed since the last [`Jobs::take_changed`].
@@ -176,6 +178,7 @@ impl Jobs {
             locks: Tracked::default(),
             rotations: Rotations::default(),
             rewinds: Rewinds::default(),
+            imports: Tracked::default(),
             ledger: Ledger::default(),
             backpressure: Backpressure::default(),
             changed: BTreeSet::new(),
@@ -203,7 +206,7 @@ impl Jobs {
             .map(|lease| activity::WorkerEvent { worker: lease.worker.clone(), at_ms: lease.claimed_at_ms });
         let parents = Vec::from_iter(affected.options(&job).filter_map(JobOption::parent));
         let record = Arc::make_mut(&mut job);
-        record.restore_times(self.skipped);
+        record.restore_times(self.skipped_for_moves());
         record.follow_reversals(self.rewinds.reversals());
         edit(record);
         record.forget_ended_wait();
@@ -213,6 +216,7 @@ impl Jobs {
         self.setbacks.insert(&job, if job.lease.is_some() { while_running_ms } else { Some(due_since_ms) });
         self.statistics.changed(&job, attempt.as_ref(), &self.limited, at);
         let job = self.put_affecting(job, affected, at);
+        self.release_if_cancelled(&job);
         parents.into_iter().for_each(|parent| self.release_result(parent));
         job
     }

@@ -2,17 +2,18 @@
 //!
 //! | what | after a step back |
 //! | -- | -- |
-//! | schedules | are planned again from the corrected time. `firing.rs` decides whether a time may run twice |
+//! | schedules | are planned again from the corrected time, and pass over the times that have run |
 //! | delays, backoffs, expiries | are moved if they began later than the corrected time (`job/time_rewind.rs`) |
 //! | rate windows, unique periods | keep their length, because they use [`Rewinds::to_forward`] |
 //! | leases, timeouts, registrations, idempotency keys | keep their length, because they use steady time |
 //!
-//! A later jump forwards of about the same length *reverses* a step back. It does not count as time that has passed.
+//! A later jump forwards of a similar length *reverses* a step back. It does not count as time that has passed. A step
+//! back that has itself corrected a jump is over, and no jump reverses it.
 //!
 //! There may be millions of jobs, so each tick *sweeps* over a bounded number of schedules and jobs.
 
-use raftdeck_state_machine::{At, Rewind, Table, Tracked, footprint};
-use raftdeck_types::{ForwardTime, JobId, LogTime, Millis, Name};
+use raftdeck_state_machine::{At, Feature, Rewind, Skipped, Table, Tracked, footprint};
+use raftdeck_types::{ForwardTime, JobId, LogTime, Millis, Name, SteadyTime};
 use serde::{Deserialize, Serialize};
 
 use super::{Jobs, dependencies::Affected};
@@ -24,12 +25,23 @@ use crate::{
 /// A longer step discards the statistics, like a restart. They cover the last minutes, which now lie in the future.
 const STATISTICS_SURVIVE_MS: Millis = Millis(60_000);
 
+/// A shorter jump comes from an election, and not from a clock.
+const JUMP_MS_MIN: Millis = Millis(2_000);
+
+/// A step back within this time of a longer jump corrects a part of it, as after a boot with the clock ahead.
+const CORRECTION_WITHIN_MS: Millis = Millis::HOUR;
+
+/// The only row of [`JumpTable`].
+const JUMPS_ROW: u64 = 1;
+
 /// A step back, and how far the state has been adjusted to it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct RewindRow {
+    /// Its skipped time is that of [`Jobs::skipped_for_moves`].
     rewind: Rewind,
     /// The sum of this step and all earlier ones, less their reversals. Only that of the last row is kept up to date.
     total_ms: Millis,
+    /// Its length is zero if the step was a correction.
     reversal: Option<Reversal>,
     /// The jobs below this id were submitted before the step.
     next_id: JobId,
@@ -59,12 +71,31 @@ impl Table for RewindTable {
     type Value = RewindRow;
 }
 
+/// What we remember of the jumps forwards.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Jumps {
+    /// When the last one happened and how long it was, until the next step back.
+    last: Option<(SteadyTime, Millis)>,
+    /// The sum of those that have reversed nothing, since the first step back.
+    passed_ms: Millis,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct JumpTable;
+
+impl Table for JumpTable {
+    const NAME: &'static str = "jumps";
+    type Key = u64;
+    type Value = Jumps;
+}
+
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Rewinds {
     pub(crate) table: Tracked<RewindTable>,
+    pub(crate) jumps: Tracked<JumpTable>,
 }
 
-footprint!(Rewinds { table });
+footprint!(Rewinds { table, jumps });
 
 /// Gives each job a time that never decreases with its id. That is its submit time, unless log time went back below it.
 #[derive(Clone, Debug)]
@@ -100,20 +131,44 @@ impl Rewinds {
         self.rows().filter_map(|row| row.reversal)
     }
 
-    /// Records which steps back a jump forwards reverses, newest first.
-    pub(crate) fn reverse(&mut self, index: u64, jump_ms: Millis) {
-        let Some(last) = self.rows().last().map(|row| row.rewind.index) else { return };
+    fn jumps(&self) -> Jumps {
+        self.jumps.get(&JUMPS_ROW).copied().unwrap_or_default()
+    }
+
+    fn set_jumps(&mut self, jumps: Jumps) {
+        if jumps != self.jumps() {
+            self.jumps.insert(JUMPS_ROW, jumps);
+        }
+    }
+
+    /// Returns the open steps back that a jump forwards is long enough to reverse, newest first.
+    fn reversible(&self, index: u64, jump_ms: Millis) -> Vec<Reversal> {
         let open = Vec::from_iter(self.rows().filter(|row| row.reversal.is_none()).map(|row| row.rewind));
         let mut left_ms = jump_ms;
+        let mut reversals = Vec::new();
         for rewind in open.iter().rev() {
             if is_reversed(rewind.by_ms, left_ms) {
                 let by_ms = rewind.by_ms.min(left_ms);
                 left_ms -= by_ms;
-                let reversal = Reversal { since_index: rewind.index, index, by_ms };
-                self.table.get_mut(&rewind.index).expect("found above").reversal = Some(reversal);
-                self.table.get_mut(&last).expect("found above").total_ms -= by_ms;
+                reversals.push(Reversal { since_index: rewind.index, index, by_ms });
             }
         }
+        reversals
+    }
+
+    fn record(&mut self, reversal: Reversal) {
+        let last = self.rows().last().expect("a step was reversed").rewind.index;
+        self.table.get_mut(&reversal.since_index).expect("the step is open").reversal = Some(reversal);
+        self.table.get_mut(&last).expect("found above").total_ms -= reversal.by_ms;
+    }
+
+    /// Returns whether a step back corrects the last jump forwards, and forgets that jump.
+    fn settle_jump(&mut self, rewind: &Rewind) -> bool {
+        let jumps = self.jumps();
+        let Some((jumped_at_ms, jump_ms)) = jumps.last else { return false };
+        self.set_jumps(Jumps { last: None, ..jumps });
+        let is_prompt = rewind.skipped.to_steady(rewind.to_ms) - jumped_at_ms <= CORRECTION_WITHIN_MS;
+        is_reversed(rewind.by_ms, jump_ms) && (is_prompt || is_reversed(jump_ms, rewind.by_ms))
     }
 
     /// Converts log time to *forward time*, which follows the clocks forwards, but neither backwards nor on their
@@ -152,12 +207,42 @@ impl Jobs {
         SubmitOrder { steps: self.rewinds.rows().map(|row| (row.next_id, row.rewind.to_ms)).collect() }
     }
 
+    /// Returns the skipped time without the jumps that have reversed nothing. Only the others give moved jobs their
+    /// times back.
+    pub(crate) fn skipped_for_moves(&self) -> Skipped {
+        Skipped(self.skipped.0.saturating_sub_unsigned(self.rewinds.jumps().passed_ms.0))
+    }
+
+    /// Records a jump forwards, and the steps back that it reverses.
+    pub(crate) fn follow_jump(&mut self, at: At, jump_ms: Millis) {
+        let mut reversals = self.rewinds.reversible(at.index, jump_ms);
+        if self.format.has(Feature::SettledSteps) {
+            let mut reversed_ms = reversals.iter().fold(Millis::ZERO, |sum, reversal| sum + reversal.by_ms);
+            // A much longer jump is time that has passed, such as a night with the machines off.
+            if jump_ms > reversed_ms.times(2) {
+                reversals.clear();
+                reversed_ms = Millis::ZERO;
+            }
+            let mut jumps = self.rewinds.jumps();
+            if jump_ms >= JUMP_MS_MIN {
+                jumps.last = Some((self.skipped.to_steady(at.now), jump_ms));
+            }
+            if !self.rewinds.table.is_empty() {
+                jumps.passed_ms = jumps.passed_ms + (jump_ms - reversed_ms);
+            }
+            self.rewinds.set_jumps(jumps);
+        }
+        reversals.into_iter().for_each(|reversal| self.rewinds.record(reversal));
+    }
+
     /// Records a step back. The following ticks adjust the state to it.
     pub(crate) fn begin_rewind(&mut self, rewind: Rewind) {
+        let is_correction = self.rewinds.settle_jump(&rewind);
+        let over = Reversal { since_index: rewind.index, index: rewind.index, by_ms: Millis::ZERO };
         let row = RewindRow {
-            rewind,
+            rewind: Rewind { skipped: self.skipped_for_moves(), ..rewind },
             total_ms: self.rewinds.total_ms() + rewind.by_ms,
-            reversal: None,
+            reversal: is_correction.then_some(over),
             next_id: self.next_id,
             schedules_after: (!self.schedules.table.is_empty()).then(Name::default),
             jobs_before: (self.live.len() > 0).then_some(self.next_id),

@@ -1,9 +1,11 @@
-//! Unique jobs: while a job holds a key, another submit with that key to the same queue does not create a second job.
+//! Unique jobs: while a job holds a key, a submit with the same key, queue and handler does not create a second job.
 //!
 //! This differs from idempotency keys (`idempotency.rs`), which let a client send the same request twice. Here, two
 //! separate requests ask for the same work, such as rebuilding an index or syncing a customer. A job holds its key
 //! until it starts, until it finishes, or for a fixed period. The first two cases are derived from the jobs themselves,
-//! so only periods need a table.
+//! so only periods need a table. A cancellation releases the key in each case.
+
+use std::collections::BTreeSet;
 
 use raftdeck_state_machine::{At, Feature, Set, Table, Tracked, digest, footprint};
 use raftdeck_types::{ForwardTime, JobId, JobState, LogTime, Millis, Name, scoped};
@@ -11,12 +13,14 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Jobs,
+    batch_runs::batch_of_run,
     ledger::{Ledger, ResourceKind},
 };
 use crate::job::{
     Job,
+    ending::Ending,
     new_job::{NewJob, Submitted},
-    options::JobOption,
+    options::{JobOption, JobOptions},
     unique::{IfExists, Unique, Until},
 };
 
@@ -112,17 +116,16 @@ impl Uniques {
         self.ends.first().map(|(until_ms, _)| *until_ms + DROP_DELAY_MS)
     }
 
-    /// Records a new job's key, if the job holds it for a fixed period.
+    /// Records a new job's key, if the job holds it for a fixed period. `key` comes from [`Jobs::period_key`].
     pub(crate) fn start_period(
         &mut self,
-        queue: &Name,
+        key: Name,
         unique: &Unique,
         first: Submitted,
         now: ForwardTime,
         ledger: &mut Ledger,
     ) {
         if let Until::Time { period_ms } = unique.until {
-            let key = scoped(queue, &unique.key);
             let until_ms = now + period_ms;
             if let Some(before) = self.periods.get(&key) {
                 self.ends.remove(&(before.until_ms, key.clone()));
@@ -135,26 +138,71 @@ impl Uniques {
 }
 
 impl Jobs {
+    /// Returns the name under which a new period of a key is stored. No queue's name has a line break.
+    pub(crate) fn period_key(&self, queue: &str, handler: &str, key: &str) -> Name {
+        if self.format.has(Feature::KeysOfHandlers) {
+            scoped(&format!("{queue}\n{handler}"), key)
+        } else {
+            scoped(queue, key)
+        }
+    }
+
+    /// Returns the holder of a new job's key. A stored job or schedule of a Python task may have it as `TASK:KEY`.
+    pub(crate) fn holder_for(
+        &self,
+        new: &NewJob,
+        options: &[JobOption],
+        unique: &Unique,
+        now: LogTime,
+    ) -> Option<Submitted> {
+        self.holder(&new.queue, &new.handler, &unique.key, now).or_else(|| {
+            let may_be_task = self.format.has(Feature::KeysOfHandlers) && options.contains(&JobOption::UnknownHandler);
+            let stored_key = may_be_task.then(|| format!("{}:{}", new.handler, unique.key))?;
+            self.holder(&new.queue, &new.handler, &stored_key, now)
+        })
+    }
+
     /// Returns the job that holds a key, as the reply that a duplicate submit gets.
-    pub(crate) fn holder(&self, queue: &Name, unique: &Unique, now: LogTime) -> Option<Submitted> {
-        let key = scoped(queue, &unique.key);
+    pub(crate) fn holder(&self, queue: &str, handler: &str, key: &str, now: LogTime) -> Option<Submitted> {
+        let in_queue = scoped(queue, key);
+        let counts = |id: JobId| {
+            let is_other = |job: std::sync::Arc<Job>| job.handler != handler || job.cancel_requested;
+            !self.format.has(Feature::KeysOfHandlers) || !self.live.get(&id).is_some_and(is_other)
+        };
         // The key is held either by a live job because of its state, or by a period that has not ended.
-        let held = self.uniques.held.range((key.clone(), JobId(0))..).next().filter(|(held, _)| *held == key);
-        let period = self.uniques.periods.get(&key).filter(|period| period.until_ms > self.rewinds.to_forward(now));
-        let job = held.map(|(_, job)| *job).or_else(|| Some(period?.first.id))?;
+        let held = self.uniques.held.range((in_queue.clone(), JobId(0))..).take_while(|(held, _)| *held == in_queue);
+        let held = held.map(|(_, job)| *job).find(|job| counts(*job));
+        // A period from before `KeysOfHandlers` names no handler.
+        let mut periods = [self.period_key(queue, handler, key), in_queue]
+            .into_iter()
+            .filter_map(|key| self.uniques.periods.get(&key));
+        let period = periods.find(|period| period.until_ms > self.rewinds.to_forward(now) && counts(period.first.id));
+        let job = held.or_else(|| Some(period?.first.id))?;
         match self.live.get(&job) {
             Some(live) => Some(Submitted { id: job, state: live.state, index: live.submit_index, duplicate: true }),
             None => period.map(|period| Submitted { duplicate: true, ..period.first }),
         }
     }
 
-    /// Ends the period of a live job's key early.
-    pub(crate) fn end_period_of(&mut self, job: JobId) {
-        let key = self.live.get(&job).and_then(|live| Some(scoped(&live.queue, &live.options.unique()?.key)));
-        if let Some(key) = key
-            && self.uniques.periods.get(&key).is_some_and(|period| period.first.id == job)
-        {
-            self.uniques.forget(&key, &mut self.ledger);
+    /// Ends the period of a job's key early.
+    pub(crate) fn end_period_of(&mut self, job: &Job) {
+        let Some(unique) = job.options.unique() else { return };
+        for key in [self.period_key(&job.queue, &job.handler, &unique.key), scoped(&job.queue, &unique.key)] {
+            if self.uniques.periods.get(&key).is_some_and(|period| period.first.id == job.id) {
+                self.uniques.forget(&key, &mut self.ledger);
+            }
+        }
+    }
+
+    /// Ends the period of a job's key if the job was cancelled on purpose, or was asked to stop.
+    pub(super) fn release_if_cancelled(&mut self, job: &Job) {
+        if job.options.unique().is_none() {
+            return;
+        }
+        let is_cancelled =
+            job.cancel_requested || (job.ending() == Some(Ending::Cancelled) && job.cancelled_by().is_none());
+        if is_cancelled && self.format.has(Feature::KeysOfHandlers) {
+            self.end_period_of(job);
         }
     }
 
@@ -176,7 +224,7 @@ impl Jobs {
         }
         let restart = if_exists == IfExists::Debounce;
         let has_rewinds = self.format.has(Feature::Rewinds);
-        let skipped = self.skipped;
+        let skipped = self.skipped_for_moves();
         let job = self.change(holder.id, at, |job| {
             job.replace(new, options, restart, at);
             if has_rewinds {
@@ -185,4 +233,45 @@ impl Jobs {
         });
         Submitted { state: job.state, index: at.index, ..holder }
     }
+}
+
+/// What a replacement cannot change about a job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::Display)]
+pub enum FixedPart {
+    #[strum(to_string = "other dependencies")]
+    Dependencies,
+    #[strum(to_string = "another ordering key")]
+    OrderingKey,
+    #[strum(to_string = "another batch")]
+    Batch,
+    #[strum(to_string = "no suspension")]
+    Suspension,
+}
+
+impl FixedPart {
+    /// Returns what a replacement with these options would lose, since the holder stays as it is in that respect.
+    pub(crate) fn that_differs(holder: &JobOptions, is_suspended: bool, options: &[JobOption]) -> Option<FixedPart> {
+        let new = JobOptions::new(options.to_vec());
+        let differences = [
+            (dependencies(holder) != dependencies(&new), FixedPart::Dependencies),
+            (holder.key() != new.key(), FixedPart::OrderingKey),
+            (holder.batch() != new.batch(), FixedPart::Batch),
+            (options.contains(&JobOption::Suspended) && !is_suspended, FixedPart::Suspension),
+        ];
+        differences.into_iter().find_map(|(differs, part)| differs.then_some(part))
+    }
+}
+
+/// Describes each thing that a job waits for or has waited for.
+fn dependencies(options: &JobOptions) -> BTreeSet<String> {
+    let describe = |option: &JobOption| match option.unmet() {
+        JobOption::After { job, if_failed } => Some(format!("job {job} {}", if_failed.as_str())),
+        JobOption::WithoutResult(job) => Some(format!("job {job} unread")),
+        JobOption::AfterBatch { batch, if_failed } => {
+            Some(format!("batch {} {}", batch_of_run(&batch), if_failed.as_str()))
+        }
+        JobOption::Event(event) => Some(format!("event {event}")),
+        _ => None,
+    };
+    options.iter().filter_map(describe).collect()
 }

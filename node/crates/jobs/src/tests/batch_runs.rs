@@ -78,7 +78,10 @@ fn deleting_the_failed_jobs_ends_a_run_unless_it_has_changed_since_the_leader_lo
             log.run_in_batch(false);
         }
         let jobs = vec![(job(), vec![JobOption::Batch("nightly".into())])];
-        let op = Op::Submit(Submit { jobs, read: Some(Readings { purged_runs, ..Readings::default() }) });
+        let op = Op::Submit(Submit {
+            read: Some(Readings { purged_runs, ..Readings::default() }),
+            ..Submit::with_options(jobs)
+        });
         let logged = Command::decode(&Command::of(Stamp::ZERO, op, None).encode()).unwrap();
         log.apply(logged.calls[0].clone());
         log.finish_next(true);

@@ -94,7 +94,10 @@ fn a_bulk_is_refused_if_the_results_of_its_finished_parents_do_not_fit() {
     let mut submit = |leases: &[Lease]| {
         let parents: Parents = log.read(leases.iter().map(|lease| lease.job));
         let jobs = leases.iter().map(|lease| (job(), vec![after(lease.job)])).collect();
-        log.apply(Op::Submit(Submit { jobs, read: Some(Readings { parents, ..Readings::default() }) }))
+        log.apply(Op::Submit(Submit {
+            read: Some(Readings { parents, ..Readings::default() }),
+            ..Submit::with_options(jobs)
+        }))
     };
     let missing = MissingResult::TooLarge(leases[count - 1].job);
     assert_eq!(submit(&leases), Reply::Submitted(Err(SubmitRefusal::ResultsTooLarge(missing))));

@@ -22,6 +22,7 @@ mod shares;
 pub(crate) mod tables;
 mod turns;
 mod twins;
+mod unique_keys;
 mod validation;
 mod workers_model;
 

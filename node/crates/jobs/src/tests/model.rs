@@ -344,6 +344,7 @@ impl Model {
             (JobChange::Unsuspend, "suspended") => (row.state, row.run_at_ms) = (JobState::Available, now_ms),
             (JobChange::Terminate, _) => {
                 (row.state, row.lease, row.cancel_requested) = (JobState::Cancelled, None, false);
+                self.release_period(job);
             }
             _ => return Err(ChangeRefusal::WrongState { job, change, state: row.state }),
         }
@@ -443,7 +444,7 @@ impl Model {
                 let (id, state) = self.add(new, options);
                 let state = self.meet_finished_parent(id).unwrap_or(state);
                 let answer = Submitted { id, state, index, duplicate: false };
-                self.keep_unique(&new.queue, &request.1, answer);
+                self.keep_unique(new, &request.1, answer);
                 let options = self.row(id).expect("it was added").options.clone();
                 for option in options.iter().filter(|_| !state.is_final()) {
                     if let JobOption::AfterBatch { batch, .. } = option {
@@ -645,9 +646,11 @@ impl Model {
         }
         if row.state == JobState::Running {
             row.cancel_requested = true;
+            self.release_period(job);
             return Ok(CancelOutcome::Requested);
         }
         row.state = JobState::Cancelled;
+        self.release_period(job);
         self.state_changed(job);
         Ok(CancelOutcome::Cancelled)
     }

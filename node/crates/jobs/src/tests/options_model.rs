@@ -15,7 +15,7 @@ const DROP_DELAY_MS: u64 = 5_000;
 
 #[derive(Clone, Default)]
 pub(crate) struct Options {
-    /// Unique keys that are held for a fixed period, by queue and key, each with its end and its first reply.
+    /// Unique keys that are held for a fixed period, by queue, handler and key, each with its end and its first reply.
     periods: BTreeMap<(Name, Name), (u64, Submitted)>,
     /// The results of completed jobs that a live child can still receive.
     pub(super) results: BTreeMap<JobId, Bytes>,
@@ -49,6 +49,14 @@ impl Options {
 
 fn unique(options: &[JobOption]) -> Option<&Unique> {
     options.iter().find_map(|option| if let JobOption::Unique(unique) = option { Some(unique) } else { None })
+}
+
+fn scope_of_key(job: &NewJob, format: LogFormat) -> Name {
+    if format.has(Feature::KeysOfHandlers) {
+        format!("{}\n{}", job.queue, job.handler).into()
+    } else {
+        job.queue.clone()
+    }
 }
 
 /// Describes what an option waits for.
@@ -114,8 +122,10 @@ impl ModelJob {
             && matches!(self.state, JobState::Scheduled | JobState::Available | JobState::Blocked | JobState::Suspended)
     }
 
-    fn has_key(&self, queue: &Name, key: &Name) -> bool {
-        let has = unique(&self.options).filter(|unique| unique.key == key && self.new.queue == queue);
+    fn has_key(&self, scope: &Name, key: &Name, format: LogFormat) -> bool {
+        let is_released = self.cancel_requested && format.has(Feature::KeysOfHandlers);
+        let is_in_scope = scope_of_key(&self.new, format) == scope && !is_released;
+        let has = unique(&self.options).filter(|unique| unique.key == key && is_in_scope);
         has.is_some_and(|unique| match unique.until {
             Until::Finished => !self.state.is_final(),
             Until::Started => self.waits_for_start(),
@@ -139,9 +149,11 @@ impl Model {
     ) -> Result<Option<Submitted>, SubmitRefusal> {
         let now_ms = self.now_ms;
         let Some(unique) = unique(options) else { return Ok(None) };
-        let period = self.options.periods.get(&(new.queue.clone(), unique.key.clone()));
+        let format = self.format;
+        let scope = scope_of_key(new, format);
+        let period = self.options.periods.get(&(scope.clone(), unique.key.clone()));
         let period = period.filter(|(until_ms, _)| *until_ms > now_ms).map(|(_, first)| *first);
-        let held = self.jobs.iter().find(|row| row.has_key(&new.queue, &unique.key)).map(|row| row.id);
+        let held = self.jobs.iter().find(|row| row.has_key(&scope, &unique.key, format)).map(|row| row.id);
         let Some(job) = held.or_else(|| Some(period?.id)) else { return Ok(None) };
         let key = unique.key.clone();
         let replaces = matches!(unique.if_exists, IfExists::Replace | IfExists::Debounce);
@@ -152,6 +164,12 @@ impl Model {
         }
         if replaces && !row.waits_for_start() {
             return Err(SubmitRefusal::NotReplaceable { key, job });
+        }
+        if replaces && format.has(Feature::KeysOfHandlers) {
+            let holder = crate::JobOptions::new(row.options.clone());
+            if let Some(part) = crate::FixedPart::that_differs(&holder, row.state == JobState::Suspended, options) {
+                return Err(SubmitRefusal::ReplacementDiffers { key, job, part });
+            }
         }
         if replaces {
             let run_at_ms = new.run_at_ms.unwrap_or(LogTime::ZERO).max(LogTime(now_ms)) + new.delay_ms;
@@ -226,9 +244,18 @@ impl Model {
         Some(JobState::Cancelled)
     }
 
-    pub(super) fn keep_unique(&mut self, queue: &Name, options: &[JobOption], first: Submitted) {
+    pub(super) fn keep_unique(&mut self, new: &NewJob, options: &[JobOption], first: Submitted) {
         if let Some(Unique { key, until: Until::Time { period_ms }, .. }) = unique(options) {
-            self.options.periods.insert((queue.clone(), key.clone()), (self.now_ms + period_ms.0, first));
+            self.options
+                .periods
+                .insert((scope_of_key(new, self.format), key.clone()), (self.now_ms + period_ms.0, first));
+        }
+    }
+
+    /// Ends the period of a job's key, because the job is being cancelled.
+    pub(super) fn release_period(&mut self, job: JobId) {
+        if self.format.has(Feature::KeysOfHandlers) {
+            self.options.periods.retain(|_, (_, first)| first.id != job);
         }
     }
 

@@ -740,6 +740,8 @@ fn hash_from_scratch(tables: &Tables, meta: Meta) -> u64 {
         sum::<u64>(tables, "skipped_time"),
         sum::<Bytes>(tables, "parent_results"),
         sum::<Name>(tables, "rotations"),
+        sum::<Vec<crate::schedule::runs::Stretch>>(tables, "schedule_runs"),
+        sum::<crate::state::time_rewinds::Jumps>(tables, "jumps"),
     ];
     let tables_digest = sums.into_iter().fold(tables_digest, u64::wrapping_add);
     digest(&(jobs_digest, tables_digest, meta.next_id, meta.now, meta.finish_seq))

@@ -192,7 +192,8 @@ fn manual_runs_start_at_once_and_take_no_time_of_the_schedule() {
 #[test]
 fn a_refused_run_changes_nothing() {
     let schedule = with_option(Overlap::Cancel, unique(Until::Time { period_ms: Millis(HOUR_MS) }));
-    let mut log = failing(TestLog::new(), &schedule);
+    assert_eq!(run(&mut failing(TestLog::new(), &schedule)), Ok(JobId(2)), "the cancellation releases the key");
+    let mut log = failing(TestLog::of_format(LogFormat(9)), &schedule);
     assert_eq!(run(&mut log), Err(RunRefusal::Duplicate));
     assert_eq!((log.state(JobId(1)), log.jobs().schedule_history("s").count()), (JobState::Retryable, 1));
 }

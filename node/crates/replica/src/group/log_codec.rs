@@ -36,6 +36,9 @@ const REWIND: u8 = 121;
 pub(super) fn format(call: &Call<GroupOp>) -> LogFormat {
     match &call.op {
         GroupOp::Upgrade(format) => *format,
+        GroupOp::Jobs(raftdeck_jobs::Op::Submit(submit)) if submit.import.is_some() => {
+            raftdeck_state_machine::Feature::Imports.since()
+        }
         GroupOp::Jobs(_)
         | GroupOp::Keys(_)
         | GroupOp::Users(_)

@@ -436,8 +436,8 @@ impl Service for State {
         self.jobs.rewind(rewind);
     }
 
-    fn jump(&mut self, index: u64, by_ms: Millis) {
-        self.jobs.jump(index, by_ms);
+    fn jump(&mut self, at: At, by_ms: Millis) {
+        self.jobs.jump(at, by_ms);
     }
 
     fn set_format(&mut self, format: LogFormat) {

@@ -31,6 +31,7 @@ pub(crate) const BOUNDED_TABLES: &[&str] = &[
     "epoch",
     "finished_numbers",
     "hold",
+    "jumps",
     "key_lease_pauses",
     "key_numbers",
     "key_pieces",
@@ -65,6 +66,7 @@ pub(crate) const DIMENSIONS: &[Dimension] = &[
         grow: keys_that_get_a_rate,
     },
     Dimension { name: "idempotency keys", tables: &["keys"], usual: 200, grow: idempotency_keys },
+    Dimension { name: "unfinished imports", tables: &["imports"], usual: 50, grow: unfinished_imports },
     Dimension { name: "unique jobs", tables: &[], usual: 200, grow: unique_jobs },
     Dimension { name: "unique periods", tables: &["unique_periods", "charges"], usual: 200, grow: unique_periods },
     Dimension { name: "batches", tables: &["batches"], usual: 200, grow: batches },
@@ -86,7 +88,7 @@ pub(crate) const DIMENSIONS: &[Dimension] = &[
     Dimension { name: "workers", tables: &["workers", "handlers", "rotations"], usual: 100, grow: workers },
     Dimension {
         name: "schedules",
-        tables: &["schedules", "schedule_states", "schedule_fires"],
+        tables: &["schedules", "schedule_states", "schedule_fires", "schedule_runs"],
         usual: 50,
         grow: schedules,
     },
@@ -253,6 +255,14 @@ fn messages_between_groups(log: &mut Log, size: usize) {
         log.apply(Op::Relay(Relay::Keep { event: name(number), groups: vec![3] }));
     }
     log.finish(size / 2);
+}
+
+fn unfinished_imports(log: &mut Log, size: usize) {
+    for id in 0..size as u64 {
+        let change = ImportChange::Advance { from_lines: 0, to: ImportProgress::default() };
+        let import = Some(Box::new(ImportStep { user: Name::default(), id, change }));
+        log.apply(Op::Submit(Submit { import, ..Submit::of(vec![job()]) }));
+    }
 }
 
 fn locks_of_submits(log: &mut Log, size: usize) {

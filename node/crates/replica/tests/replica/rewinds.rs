@@ -250,7 +250,7 @@ fn clocks_that_run_ahead_twice_prolong_no_wait() {
     log.step_forwards(HOUR_MS);
     log.step_back(HOUR_MS);
     log.wait(1);
-    assert_eq!(jobs.map(|job| log.left_ms(job) + 1), delays_ms);
+    assert_eq!((log.job(jobs[0]).state, log.left_ms(jobs[1]) + 1), (JobState::Available, DAY_MS));
 }
 
 #[test]
@@ -337,7 +337,7 @@ fn a_small_step_repeats_no_run_that_has_left_the_history() {
 }
 
 #[test]
-fn after_a_large_step_a_schedule_runs_at_every_true_time() {
+fn after_a_large_step_a_schedule_runs_at_each_time_that_has_not_run() {
     let mut log = Log::new();
     log.schedule("0 0 * * *");
     log.step_forwards(2 * DAY_MS);
@@ -347,7 +347,56 @@ fn after_a_large_step_a_schedule_runs_at_every_true_time() {
     log.wait(DAY_MS);
     log.step_back(3_000);
     log.wait(3_000);
-    assert_eq!(log.runs(DAY_MS), [2, 1, 2]);
+    log.wait(DAY_MS);
+    assert_eq!(log.runs(DAY_MS), [2, 1, 3]);
+}
+
+#[test]
+fn a_large_step_repeats_no_run_that_has_left_the_history() {
+    let mut log = Log::new();
+    log.schedule("* * * * *");
+    let minutes = u64::from(FIRES_KEPT) + 300;
+    (0..minutes).for_each(|_| log.wait(MINUTE_MS));
+    log.step_back(minutes * MINUTE_MS);
+    (0..=minutes).for_each(|_| log.wait(MINUTE_MS));
+    assert_eq!(log.runs(MINUTE_MS), Vec::from_iter(1..=minutes + 1));
+}
+
+#[test]
+fn many_gaps_in_a_false_future_cost_no_true_run() {
+    let mut log = Log::new();
+    log.schedule("* * * * *");
+    log.wait(MINUTE_MS);
+    log.step_forwards(YEAR_MS);
+    (0..20).for_each(|_| log.step_forwards(HOUR_MS));
+    log.step_back(YEAR_MS + 20 * HOUR_MS);
+    (0..3).for_each(|_| log.wait(MINUTE_MS));
+    assert!(log.runs(MINUTE_MS).ends_with(&[2, 3, 4]));
+}
+
+#[test]
+fn a_night_with_the_machine_off_reopens_no_correction() {
+    // The clock is ahead for a moment, after a night's stop, or from the beginning.
+    for (jump_ms, step_ms) in [(5 * HOUR_MS, 5 * HOUR_MS), (13 * HOUR_MS, 5 * HOUR_MS), (0, HOUR_MS)] {
+        let mut log = Log::new();
+        log.step_forwards(jump_ms);
+        let moved = log.submit(delayed(8 * HOUR_MS));
+        log.step_back(step_ms);
+        let later = log.submit(delayed(8 * HOUR_MS));
+        log.step_forwards(8 * HOUR_MS + MINUTE_MS);
+        assert_eq!([moved, later].map(|id| log.job(id).state), [JobState::Available; 2], "{jump_ms}");
+    }
+}
+
+#[test]
+fn a_wrong_step_is_reversed_although_a_longer_stop_came_days_before() {
+    let mut log = Log::new();
+    log.step_forwards(8 * HOUR_MS);
+    log.wait(3 * DAY_MS);
+    let id = log.submit(delayed(HOUR_MS));
+    log.step_back(5 * HOUR_MS);
+    log.step_forwards(5 * HOUR_MS);
+    assert_eq!((log.job(id).state, log.left_ms(id)), (JobState::Scheduled, HOUR_MS));
 }
 
 #[test]

@@ -189,10 +189,11 @@ impl Operator {
         });
         let submitted: BTreeSet<JobId> = submitted.collect();
         // Only look for surplus jobs. Some submitted ones are no longer live, because the operator cancelled them.
-        // A time runs again if a large step back has crossed it since.
+        // In an older log format, a time runs again if a large step back has crossed it since.
         let may_repeat = |job: &Job| {
             let mut large = jobs.rewinds().filter(|rewind| rewind.by_ms >= SMALL_REWIND_MS);
-            large.any(|rewind| job.submit_index < rewind.index && job.submitted_at_ms > rewind.to_ms)
+            !machine.began_with(raftdeck_state_machine::Feature::SettledSteps)
+                && large.any(|rewind| job.submit_index < rewind.index && job.submitted_at_ms > rewind.to_ms)
         };
         let scheduled = jobs.live().filter(|job| job.handler == EACH_SECOND);
         let surplus = scheduled.filter(|job| !submitted.contains(&job.id) && !may_repeat(job)).count();

@@ -35,6 +35,19 @@ impl Forwarder {
         self.read_all(Method::Workers, &wire::WorkersRequest::default(), caller, wire::WorkersReply::append).await
     }
 
+    pub(crate) async fn imports(
+        &self,
+        request: &wire::ImportsRequest,
+        caller: &Caller,
+    ) -> Result<wire::ImportsReply, Status> {
+        let add = |sum: &mut wire::ImportsReply, next: wire::ImportsReply| {
+            sum.unfinished.extend(next.unfinished);
+            sum.existing.extend(next.existing);
+            sum.changed.extend(next.changed);
+        };
+        self.read_all(Method::Imports, request, caller, add).await
+    }
+
     /// Reads one schedule, or all if the name is empty.
     pub(crate) async fn schedules(&self, name: &str, caller: &Caller) -> Result<wire::SchedulesReply, Status> {
         let request = wire::SchedulesRequest { name: name.to_owned(), min_index: 0 };

@@ -32,7 +32,7 @@ use crate::{
     access::Caller,
     api::{
         call::peer_error::{is_not_done, to_status},
-        jobs::{check, leader::Leader, search::page},
+        jobs::{check, imports, leader::Leader, search::page},
     },
 };
 
@@ -75,6 +75,7 @@ async fn serve(leader: &Leader, request: wire::ForwardRequest, caller: &Caller) 
             wire::AwaitJobsReply { available: group.until_claimable(message(bytes)?, caller).await? }.encode_to_vec()
         }
         Method::CheckJobs => check::in_group(group, message(bytes)?, caller).await?.encode_to_vec(),
+        Method::Imports => imports::in_group(group, message(bytes)?, caller).await?.encode_to_vec(),
         Method::Get => leader.read_job(message(bytes)?, caller).await?.encode_to_vec(),
         Method::List => Box::pin(page::list(group, &message(bytes)?, caller)).await?.encode_to_vec(),
         Method::Limits => group.read_limits(message(bytes)?, caller).await?.encode_to_vec(),
@@ -90,6 +91,7 @@ fn path_of_read(method: Method) -> Option<&'static str> {
     match method {
         Method::AwaitJobs => Some("/raftdeck.v1.Jobs/AwaitJobs"),
         Method::CheckJobs => Some("/raftdeck.v1.Jobs/CheckJobs"),
+        Method::Imports => Some("/raftdeck.v1.Jobs/Imports"),
         Method::Get => Some("/raftdeck.v1.Jobs/Get"),
         Method::List => Some("/raftdeck.v1.Jobs/List"),
         Method::Limits => Some("/raftdeck.v1.Jobs/Limits"),

@@ -10,7 +10,6 @@ pub mod event;
 mod export;
 pub mod filter;
 mod import;
-mod import_keys;
 pub mod list;
 pub(crate) mod named;
 pub mod names;

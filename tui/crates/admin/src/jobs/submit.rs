@@ -82,6 +82,9 @@ pub struct Submit {
     /// Submit one job per line of JSON, with the fields of the HTTP API; `-` reads stdin
     #[arg(long, value_name = "PATH")]
     import: Option<PathBuf>,
+    /// With --import, submit all lines, instead of continuing an unfinished import
+    #[arg(long, requires = "import")]
+    start_over: bool,
     #[command(flatten)]
     job: JobArgs,
     /// Start no sooner than this time: RFC 3339 or unix milliseconds
@@ -156,12 +159,12 @@ impl Change for Submit {
             let mut others = Submit::augment_args(clap::Command::new(""));
             others.build();
             let is_other =
-                |id: &str| self.given.has(id) && !["import", "idempotency_key", "allow_unknown_handler"].contains(&id);
+                |id: &str| self.given.has(id) && !["import", "start_over", "allow_unknown_handler"].contains(&id);
             if let Some(other) = others.get_arguments().find(|argument| is_other(argument.get_id().as_str())) {
                 return Err(Failure::Usage(format!("--import takes no {other}: each line has its own fields")));
             }
-            let key = self.idempotency_key.as_deref();
-            return Ok(Jobs::Imported(Import::check(path, key, self.job.allow_unknown_handler, context).await?));
+            let import = Import::check(path, self.start_over, self.job.allow_unknown_handler, context).await?;
+            return Ok(Jobs::Imported(import));
         }
         let mut template = NewJob {
             idempotency_key: self.idempotency_key.clone().unwrap_or_default(),

@@ -210,7 +210,7 @@ async fn declare_failures(client: &Client) -> bool {
         max_discarded_ppm: Some(WHOLE_PPM),
         ..QueueLimits::default()
     };
-    client.call(SetLimitsRequest { limits: Some(limits), session: None }, CALL_TIMEOUT).await.is_ok()
+    client.call(SetLimitsRequest { limits: Some(limits), replace: true, session: None }, CALL_TIMEOUT).await.is_ok()
 }
 
 /// Submits jobs at a steady rate. Each gets its own task, so that one waiting for a leader doesn't delay the next.

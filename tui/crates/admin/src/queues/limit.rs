@@ -220,7 +220,9 @@ impl Change for Limit {
         Condition::if_confirmed(Some(old), context)
             .check(&format!("the limits of queue {queue}"), self.stored(&client))
             .await?;
-        let reply = client.call(SetLimitsRequest { limits: Some(new.clone()), session: None }, CALL_TIMEOUT).await?;
+        let reply = client
+            .call(SetLimitsRequest { limits: Some(new.clone()), replace: true, session: None }, CALL_TIMEOUT)
+            .await?;
         let report = LimitReport { queue, changed: reply.changed, index: reply.index };
         let text = match self.stored(&client).await {
             Ok(stored) => describe_stored(&new, &stored, reply.changed),

@@ -145,7 +145,7 @@ fn the_same_entries_give_the_same_hashes_in_every_build_of_a_format() {
     let parent = machine.service().jobs.live().last().unwrap().id;
     let child = (NewJob::default(), vec![JobOption::After { job: parent, if_failed: Default::default() }]);
     let parents = Parents { results: [(parent, "r".into())].into(), ..Parents::default() };
-    let submit = Submit { jobs: vec![child], read: Some(Readings { parents, ..Readings::default() }) };
+    let submit = Submit { jobs: vec![child], read: Some(Readings { parents, ..Readings::default() }), import: None };
     machine.apply(machine.applied() + 1, &Command::of(Stamp::ZERO, JobOp::Submit(submit), None));
     let long = Put { key: "long".into(), value: vec![7; 1000].into(), ..Put::default() };
     while machine.service().keys.in_flight().is_some() {
@@ -181,6 +181,16 @@ fn the_same_entries_give_the_same_hashes_in_every_build_of_a_format() {
     machine.apply(machine.applied() + 1, &Command::of(Stamp::ZERO, GroupOp::Rewind(Millis(5_000)), None));
     let retire = raftdeck_users::Op { user: "u".into(), change: raftdeck_users::Change::Retire };
     machine.apply(machine.applied() + 1, &Command::of(Stamp::ZERO, GroupOp::Users(Box::new(retire)), None));
+    let change = raftdeck_jobs::ImportChange::Advance { from_lines: 0, to: raftdeck_jobs::ImportProgress::default() };
+    let import = Some(Box::new(raftdeck_jobs::ImportStep { user: "u".into(), id: 1, change }));
+    let step = JobOp::Submit(Submit { import, ..Submit::of(Vec::new()) });
+    machine.apply(machine.applied() + 1, &Command::of(Stamp::ZERO, step, None));
+    // The clocks jump a day ahead twice, and each time a schedule runs.
+    machine.apply(machine.applied() + 1, &Command::of(Stamp::ZERO, PlacementOp::Hold(false), None));
+    for days in [1, 2] {
+        let tick = Command::of(Stamp(Millis::DAY.times(days).0 + 5_000), JobOp::Tick, None);
+        machine.apply(machine.applied() + 1, &Command { elapsed_ms: Some(Millis::ZERO), ..tick });
+    }
     machine.await_epoch(1);
     for changes in machine.take_changes().tables {
         unused.remove(changes.schema.table);
