@@ -229,7 +229,9 @@ def test_a_finished_task_keeps_no_key_and_is_not_sent_again(node, application, m
 
     monkeypatch.setattr(Publisher, "_submit", finish_before_the_reply)
     job = job_of(node.client, application().task("add", 1, 1).delay())
-    assert not node.client.submit("echo", queue=job.queue, unique=job.unique_key).duplicate
+    assert not node.client.submit(
+        job.handler, queue=job.queue, unique=job.unique_key, allow_unknown_handler=True
+    ).duplicate
 
 
 @pytest.mark.parametrize("query", ["", "deduplicate=5"])

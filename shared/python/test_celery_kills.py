@@ -77,7 +77,7 @@ class Faults:
     def full_queue(self):
         self.client.set_limits("celery", waiting=1)
         time.sleep(FULL_QUEUE)
-        self.client.set_limits("celery")
+        self.client.set_limits("celery", replace=True)
 
     def _signal_nodes(self, number):
         pids = [int(file.read_text().split()[0]) for file in self.nodes.folder.glob("*/pid")]

@@ -237,6 +237,12 @@ def test_a_unique_key_belongs_to_one_task(node, worker):
     assert node.client.schedule("sync").schedule.job.unique.key == node.client.get(first.id).unique_key
 
 
+def test_a_stored_job_with_the_tasks_name_in_its_key_is_not_duplicated(node, worker):
+    rebuild = worker.task("rebuild", suspended=True, unique="index")(lambda: None)
+    stored = node.client.submit("rebuild", suspended=True, unique="rebuild:index", allow_unknown_handler=True)
+    assert rebuild.submit().id == stored.id
+
+
 def test_a_generator_does_not_complete_its_job(node, worker):
     def rows(*_):
         yield 1

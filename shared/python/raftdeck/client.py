@@ -392,9 +392,11 @@ class Client(Caller):
         waiting: int | None = None,
         max_wait: Duration | None = None,
         max_discarded: float | None = None,
+        replace: bool = False,
     ) -> Steps[None]:
-        """Gives a queue these limits and no others. A rate is so many jobs in a time.
+        """Gives a queue these limits. A rate is so many jobs in a time.
 
+        Leaving out a limit that the queue has is refused, unless you pass `replace` to remove it.
         A wait beyond `max_wait`, by default five minutes, is reported as a problem. Zero stands for no limit.
         `max_discarded` is the share of the jobs, from 0 to 1, that may be discarded without being a problem.
         """
@@ -408,7 +410,7 @@ class Client(Caller):
             if not 0 <= max_discarded <= 1:
                 raise ValueError(f"expected max_discarded from 0 to 1, got {max_discarded}")
             limits.max_discarded_ppm = round(max_discarded * 1_000_000)
-        yield self._ask(wire.SetLimitsRequest(limits=limits))
+        yield self._ask(wire.SetLimitsRequest(limits=limits, replace=replace))
 
     @blocking
     def limits(self) -> Steps[list[wire.QueueLimits]]:

@@ -80,7 +80,6 @@ class Call(Generic[R]):
     def schedule(self, name: str, cron: str, **options: Unpack[ScheduleOptions]) -> wire.ScheduleReply:
         """Adds a schedule that submits this call, or replaces the schedule of this name."""
         merged: ScheduleOptions = {**self.task._options, **options}
-        merged["unique"] = self.task._own_unique(merged)
         return self.task._client.set_schedule(name, cron, self.task.name, self.payload, **merged)
 
 
@@ -140,8 +139,7 @@ class Task(Generic[P, R, D]):
         return TaskJob(self, job_id)
 
     def _submit(self, call: Call[R]) -> Steps[TaskJob[R]]:
-        options: JobOptions = {**self._options, "unique": self._own_unique(self._options)}
-        submitted = yield from steps_of(Client.submit)(self._client, self.name, call.payload, **options)
+        submitted = yield from steps_of(Client.submit)(self._client, self.name, call.payload, **self._options)
         return self.job(submitted.id)
 
     def _submit_bulk(self, calls: list[Call[R]]) -> Steps[list[TaskJob[R]]]:
@@ -158,16 +156,7 @@ class Task(Generic[P, R, D]):
             raise TypeError(f"expected {self.name}.bind(...) in a bulk, got {call!r:.80}")
         # Only what `options` has changed on the call overrides what it has changed on the bulk.
         options: JobOptions = {**self._options, **call.task._changes}
-        return new_job(self.name, call.payload, {**options, "unique": self._own_unique(options)})
-
-    def _own_unique(self, options: JobOptions) -> wire.Unique | None:
-        """Puts the task's name before the unique key, so that a job of another task cannot stand in for ours."""
-        if options.get("unique") is None:
-            return None
-        unique = new_job(self.name, b"", {"unique": options["unique"]}).unique
-        if unique.key:
-            unique.key = f"{self.name}:{unique.key}"
-        return unique
+        return new_job(self.name, call.payload, options)
 
     def _handle(self, job: Job) -> Any:
         fields = job.json() if job.payload else {}

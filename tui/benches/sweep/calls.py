@@ -152,7 +152,7 @@ def library(cluster: Cluster) -> Calls:
         yield from map(call, ["jobs", "count", "summary", "workers", "schedules", "limits", "waits"])
         yield call("purge", queue="selected")
         yield from (call(name, "queue1") for name in ["event", "pause", "resume"])
-        yield call("set_limits", "queue1", running=9)
+        yield call("set_limits", "queue1", running=9, replace=True)
         yield call("quiet", "admin/mine")
         yield call("set_schedule", "mine", "@hourly", HANDLER)
         yield call("backfill", "mine", datetime.now(UTC) - timedelta(hours=9))
