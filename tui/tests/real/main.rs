@@ -45,6 +45,7 @@ mod members;
 mod memory;
 mod merge;
 mod metrics;
+mod mistakes;
 mod names;
 mod operator;
 mod outages;
