@@ -75,7 +75,12 @@ async fn each_mistake_is_refused_by_each_client_and_changes_nothing() {
     }
     assert_eq!((cluster.run("jobs --export"), cluster.run("limits")), before);
 
-    // A name is known by a job or a handler, and a pattern need not match.
+    // A name is known by a job, a queue, a schedule or a handler, and a pattern need not match.
     assert!(cluster.run("purge --query !queue:billing,biling*").starts_with("purged 0 jobs"));
+    cluster.run("submit echo --queue emptied --wait");
+    cluster.run("purge --queue emptied");
+    cluster.run("schedule add yearly echo --cron @yearly");
+    assert!(cluster.run("purge --query !queue:emptied,billing").starts_with("purged 0 jobs"));
+    cluster.run("purge --query !schedule:yearly");
     assert!(cluster.run("cancel --query !handler:sleep").starts_with("cancelled 1 job"));
 }

@@ -1,30 +1,28 @@
 //! Refuses a bulk action that excludes an unknown name. A typo there would select the very jobs that it was to spare.
 
+use raftdeck_http::WantedQueues;
 use raftdeck_shared::{
     cluster::BUILT_IN_HANDLERS,
     plain::shown,
-    query::{Mention, NameKind, Query},
+    query::{Exclusion, Query},
     wire::ListRequest,
 };
-use tonic::Status;
+use tonic::{Code, Status};
 
 use super::across::forward::Forwarder;
 use crate::access::Caller;
 
+/// How many queues with a similar name we read to find one.
+const SIMILAR_QUEUES_MAX: usize = 1000;
+
 pub(super) async fn check(forwarder: &Forwarder, query: &Query, caller: &Caller) -> Result<(), Status> {
-    for mention in query.exclusions() {
-        let what = match mention.kind {
-            NameKind::Queue => "queue",
-            NameKind::Handler => "handler",
-            NameKind::Batch => "batch",
-            // Workers come and go.
-            NameKind::Worker | NameKind::PartOfWorker => continue,
-        };
-        if !is_declared(forwarder, &mention, caller).await? && !has_job(forwarder, &mention, caller).await? {
-            let name = shown(&mention.name);
+    for exclusion in query.exclusions() {
+        if !is_declared(forwarder, &exclusion, caller).await? && !has_job(forwarder, &exclusion, caller).await? {
             return Err(Status::invalid_argument(format!(
-                "the query excludes the {what} \"{name}\", which is unknown, so nothing was changed; \
-                 correct it, or write {name}* if it may not exist"
+                "the query excludes the {} \"{}\", which is unknown, so nothing was changed; check its spelling. \
+                 Only a pattern may exclude names that do not exist",
+                exclusion.field,
+                shown(&exclusion.name)
             )));
         }
     }
@@ -32,12 +30,18 @@ pub(super) async fn check(forwarder: &Forwarder, query: &Query, caller: &Caller)
 }
 
 /// Returns whether something other than a job has the name, as far as the caller may know.
-async fn is_declared(forwarder: &Forwarder, Mention { kind, name }: &Mention, caller: &Caller) -> Result<bool, Status> {
-    let is_limited = caller.principal.is_limited();
-    match kind {
-        NameKind::Queue if caller.principal.queues().is_some_and(|own| own.contains(name.as_str())) => Ok(true),
-        NameKind::Queue => Ok(forwarder.limits(caller).await?.queues.iter().any(|limits| limits.queue == *name)),
-        NameKind::Handler => {
+async fn is_declared(forwarder: &Forwarder, exclusion: &Exclusion, caller: &Caller) -> Result<bool, Status> {
+    let name = &exclusion.name;
+    let is_limited = caller.principal.queues().is_some();
+    match exclusion.field {
+        "queue" if is_limited => Ok(caller.principal.may_use(name)),
+        "queue" => {
+            let after = name[..name.floor_char_boundary(name.len().saturating_sub(1))].to_owned();
+            let similar = WantedQueues::Page { after, limit: SIMILAR_QUEUES_MAX };
+            let is_listed = forwarder.queue_depths(&similar, caller).await?.iter().any(|queue| queue.name == *name);
+            Ok(is_listed || forwarder.limits(caller).await?.queues.iter().any(|limits| limits.queue == *name))
+        }
+        "handler" => {
             let is_in_file = forwarder.router.first().context.current_file.borrow().handlers.contains_key(name);
             if is_in_file || BUILT_IN_HANDLERS.contains(&name.as_str()) {
                 return Ok(true);
@@ -45,15 +49,19 @@ async fn is_declared(forwarder: &Forwarder, Mention { kind, name }: &Mention, ca
             Ok(!is_limited
                 && forwarder.workers(caller).await?.workers.iter().any(|worker| worker.handlers.contains(name)))
         }
-        NameKind::Batch | NameKind::Worker | NameKind::PartOfWorker => Ok(false),
+        "schedule" if !is_limited => match forwarder.schedules(name, caller).await {
+            Err(status) if status.code() == Code::NotFound => Ok(false),
+            found => found.map(|_| true),
+        },
+        _ => Ok(false),
     }
 }
 
-async fn has_job(forwarder: &Forwarder, mention: &Mention, caller: &Caller) -> Result<bool, Status> {
-    if mention.kind == NameKind::Queue && !caller.principal.may_use(&mention.name) {
+async fn has_job(forwarder: &Forwarder, exclusion: &Exclusion, caller: &Caller) -> Result<bool, Status> {
+    if exclusion.field == "queue" && !caller.principal.may_use(&exclusion.name) {
         return Ok(false);
     }
-    let query = mention.jobs().to_string();
+    let query = exclusion.jobs.to_string();
     let mut request = ListRequest { query, limit: 1, allow_empty: true, before_ms: Some(0), ..ListRequest::default() };
     loop {
         let page = forwarder.list(&request, caller).await?;

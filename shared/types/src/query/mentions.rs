@@ -1,6 +1,9 @@
 //! Extracts the names that a query mentions, so that typos can be found.
 
-use super::{NameField, Pattern, Query, Test, TextField};
+use super::{
+    NameField, Pattern, Query, Test, TextField,
+    syntax::{Field, name_of},
+};
 
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,12 +46,36 @@ impl Query {
         self.terms.iter().flat_map(|term| term.test.mentions()).collect()
     }
 
-    /// Returns the exact names in the negated conditions.
+    /// Returns the exact names in the negated conditions, except those of workers and errors.
     #[doc(hidden)]
     #[must_use]
-    pub fn exclusions(&self) -> Vec<Mention> {
-        self.terms.iter().filter(|term| term.is_negated).flat_map(|term| term.test.mentions()).collect()
+    pub fn exclusions(&self) -> Vec<Exclusion> {
+        let mut exclusions = Vec::new();
+        for term in self.terms.iter().filter(|term| term.is_negated) {
+            let Test::Name(field, patterns) = &term.test else { continue };
+            if matches!(field, NameField::Holder | NameField::Cause) {
+                continue;
+            }
+            for pattern in patterns {
+                if let Pattern::Exact(name) = pattern {
+                    let jobs = Query::default().with_test(Test::Name(*field, vec![pattern.clone()]));
+                    exclusions.push(Exclusion { field: name_of(Field::Name(*field)), name: name.clone(), jobs });
+                }
+            }
+        }
+        exclusions
     }
+}
+
+/// A name that a query excludes.
+#[doc(hidden)]
+#[derive(Clone, Debug)]
+pub struct Exclusion {
+    /// The field as a query spells it, such as `queue`.
+    pub field: &'static str,
+    pub name: String,
+    /// Selects the jobs that have the name.
+    pub jobs: Query,
 }
 
 impl Test {

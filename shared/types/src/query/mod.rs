@@ -15,7 +15,7 @@ use std::{cmp::Ordering, time::Duration};
 pub use self::{
     error_pattern::{error_line, error_pattern},
     matching::JobFields,
-    mentions::{Mention, NameKind},
+    mentions::{Exclusion, Mention, NameKind},
     states::States,
     syntax::QueryError,
 };

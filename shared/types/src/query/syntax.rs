@@ -22,11 +22,15 @@ const TERMS_MAX: usize = 32;
 const QUOTED_CHARS: usize = 60;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Field {
+pub(super) enum Field {
     State,
     Name(NameField),
     Text(TextField),
     Number(NumberField),
+}
+
+pub(super) fn name_of(field: Field) -> &'static str {
+    FIELDS.iter().find(|(_, known)| *known == field).map_or("", |(name, _)| name)
 }
 
 const FIELDS: [(&str, Field); 20] = [
@@ -273,7 +277,6 @@ impl fmt::Display for Query {
 
 impl fmt::Display for Term {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let name_of = |field| FIELDS.iter().find(|(_, known)| *known == field).map_or("", |(name, _)| name);
         if self.is_negated {
             f.write_char('!')?;
         }
