@@ -394,10 +394,12 @@ class SubmitBulkReply(_message.Message):
     def __init__(self, jobs: _Optional[_Iterable[_Union[Submitted, _Mapping]]] = ...) -> None: ...
 
 class CheckJobsRequest(_message.Message):
-    __slots__ = ("jobs",)
+    __slots__ = ("jobs", "as_bulks")
     JOBS_FIELD_NUMBER: _ClassVar[int]
+    AS_BULKS_FIELD_NUMBER: _ClassVar[int]
     jobs: _containers.RepeatedCompositeFieldContainer[NewJob]
-    def __init__(self, jobs: _Optional[_Iterable[_Union[NewJob, _Mapping]]] = ...) -> None: ...
+    as_bulks: bool
+    def __init__(self, jobs: _Optional[_Iterable[_Union[NewJob, _Mapping]]] = ..., as_bulks: _Optional[bool] = ...) -> None: ...
 
 class CheckJobsReply(_message.Message):
     __slots__ = ("position", "refusal")

@@ -85,7 +85,20 @@ impl Client {
         jobs: Vec<wire::NewJob>,
         timeout: Duration,
     ) -> Result<wire::CheckJobsReply, ClientError> {
-        let request = wire::CheckJobsRequest { jobs };
+        self.check(wire::CheckJobsRequest { jobs, as_bulks: false }, timeout).await
+    }
+
+    /// Returns whether each group would now accept its part of these jobs as one bulk.
+    #[doc(hidden)]
+    pub async fn would_accept(&self, jobs: Vec<wire::NewJob>, timeout: Duration) -> Result<bool, ClientError> {
+        Ok(self.check(wire::CheckJobsRequest { jobs, as_bulks: true }, timeout).await?.position.is_none())
+    }
+
+    async fn check(
+        &self,
+        request: wire::CheckJobsRequest,
+        timeout: Duration,
+    ) -> Result<wire::CheckJobsReply, ClientError> {
         Ok(self.read(request, Deadline::after(timeout), |mut c, r| async move { c.check_jobs(r).await }).await?)
     }
 

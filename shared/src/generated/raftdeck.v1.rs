@@ -1121,6 +1121,10 @@ pub struct SubmitBulkReply {
 pub struct CheckJobsRequest {
     #[prost(message, repeated, tag = "1")]
     pub jobs: ::prost::alloc::vec::Vec<NewJob>,
+    /// Instead asks each group whether it would now accept its jobs as one bulk, and finds the first job of one that
+    /// would not. The reply has no reason.
+    #[prost(bool, tag = "2")]
+    pub as_bulks: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CheckJobsReply {

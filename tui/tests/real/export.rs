@@ -44,7 +44,7 @@ async fn an_export_moves_each_queue_in_its_order() {
     let to = Cluster::start(1, "");
     let exported = write_lines(&to, "moved.jsonl", export(&from, "--state unfinished"));
     assert_eq!(import(&to, &exported), (2500, 0));
-    assert_eq!(import(&from, &exported), (0, 2500));
+    assert!(from.call(&["submit", "--import", &exported]).err.contains("all exported jobs still exist"));
     to.run("down");
     to.up();
     let moved = export(&to, "--queue q1");
@@ -145,7 +145,7 @@ async fn an_import_that_meets_a_full_queue_continues_where_it_stopped() {
 }
 
 #[tokio::test]
-async fn an_import_continues_without_its_refused_line_although_other_groups_went_on() {
+async fn an_import_stops_at_its_refused_line_in_all_groups_and_continues_without_it() {
     let cluster = Cluster::with_options("--nodes 1 --groups 4");
     cluster.run("submit echo --unique taken --suspended");
     let line = |number: usize| json!({"handler": "echo", "queue": format!("q{}", number % 6), "suspended": true});
@@ -153,6 +153,7 @@ async fn an_import_continues_without_its_refused_line_although_other_groups_went
     let path = write_lines(&cluster, "jobs.jsonl", (0..2).map(line).chain([refused]).chain((2..18).map(line)));
     let stopped = cluster.call(&["submit", "--import", &path]);
     assert!(stopped.err.contains("line 3: "), "{stopped:?}");
+    assert_eq!(export(&cluster, "").len(), 1 + 2);
     write_lines(&cluster, "jobs.jsonl", (1..18).map(|number| json!({"handler": "echo", "payload": number})));
     assert!(cluster.call(&["submit", "--import", &path]).err.contains("--start-over"));
     import(&cluster, &write_lines(&cluster, "corrected.jsonl", (0..18).map(line)));

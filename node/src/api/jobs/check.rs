@@ -2,14 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use futures_util::future::try_join_all;
-use raftdeck_cross_group::{Host as _, LocalGroup as _};
+use futures_util::future::{join_all, try_join_all};
+use raftdeck_cross_group::{Host as _, LEADER_TIMEOUT, LocalGroup as _};
 use raftdeck_jobs::Op;
 use raftdeck_raft::GroupId;
+use raftdeck_replica::group::Prediction;
 use raftdeck_shared::{
     groups::GroupSet,
     operations::Queues,
-    wire::{CheckJobsReply, CheckJobsRequest, NewJob, forward_request::Method},
+    wire::{CheckJobsReply, CheckJobsRequest, NewJob, SubmitBulkRequest, call, forward_request::Method},
 };
 use tonic::Status;
 
@@ -36,6 +37,15 @@ pub(super) async fn in_all_groups(
             }
             Err(why) => refusals.push((position, why)),
         }
+    }
+    if request.as_bulks {
+        let predictions = parts.into_iter().map(async |(group, (positions, part))| {
+            let bulk = call::Request::SubmitBulk(SubmitBulkRequest { jobs: part.jobs, session: None });
+            let prediction = forwarder.predict(group, caller, &bulk, LEADER_TIMEOUT).await;
+            (!matches!(prediction, Ok(Prediction::Ready))).then(|| (positions[0], String::new()))
+        });
+        refusals.extend(join_all(Vec::from_iter(predictions)).await.into_iter().flatten());
+        return Ok(reply_for(refusals.into_iter().min()));
     }
     let reads = parts.iter().map(|(group, (_, part))| forwarder.read_in(*group, Method::CheckJobs, part, caller));
     let replies: Vec<CheckJobsReply> = try_join_all(Vec::from_iter(reads)).await?;

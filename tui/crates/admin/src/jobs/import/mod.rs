@@ -59,7 +59,7 @@ struct Report {
     existing: u64,
 }
 
-/// The next lines of one group, each with the record that the group has after it.
+/// Lines to submit, each with the record that its group has after it.
 type Part = Vec<(Item, ImportProgress)>;
 
 /// The first line whose job may be missing, and why.
@@ -95,6 +95,11 @@ impl Import {
             checked.closed += bulk.iter().filter(|item| item.line.is_closed).count() as u64;
             progress.count("checking jobs", checked.jobs, None);
         }
+        if checked.jobs == 0 && checked.continued == 0 && !checked.existing.is_empty() {
+            let why = "all exported jobs still exist, so nothing was submitted; \
+                       `retry` runs failed ones again, and a line without `id` makes a second job";
+            return Err(format!("{}: {why}", input.name).into());
+        }
         Ok(Import { input, start, checked: Arc::new(checked) })
     }
 
@@ -124,27 +129,16 @@ impl Import {
         let mut counts: BTreeMap<GroupId, ImportProgress> = BTreeMap::new();
         let mut bulks = self.input.bulks()?;
         while let Some(bulk) = bulks.next_bulk()? {
-            let mut parts: BTreeMap<GroupId, Part> = BTreeMap::new();
+            let mut new = Vec::new();
             for item in bulk {
                 count(&mut whole, &item);
                 let counted = count(counts.entry(item.group).or_default(), &item);
                 if !record.covers(item.group, counted) && self.checked.existing.binary_search(&item.number).is_err() {
-                    parts.entry(item.group).or_default().push((item, counted));
+                    new.push((item, counted));
                 }
             }
-            let sends = parts
-                .iter()
-                .map(|(group, part)| submit_part(client.in_group(*group), record.id, record.lines_in(*group), part));
-            let (new, stops): (Vec<_>, Vec<_>) = join_all(sends).await.into_iter().partition(Result::is_ok);
-            if let Some((line, error)) = stops.into_iter().filter_map(Result::err).min_by_key(|(line, _)| *line) {
-                let stop = self.input.at_line(line, &error.to_string());
-                return Err(format!("{stop}; the lines before it are submitted. To continue, repeat the command, with that line corrected or removed if need be").into());
-            }
-            submitted += new.into_iter().flatten().sum::<u64>();
-            for (group, part) in parts {
-                sent += part.len() as u64;
-                record.groups.extend(part.last().map(|(_, counted)| (group, *counted)));
-            }
+            sent += new.len() as u64;
+            submitted += submit_bulk(&client, &mut record, new).await.map_err(|stop| self.stopped(&stop))?;
             progress.count("submitting jobs", sent, Some(self.checked.jobs));
         }
         let ended = end(&client, record, whole).await;
@@ -152,6 +146,14 @@ impl Import {
             format!("all lines are submitted, but the import has not ended: {error}; repeat the command")
         })?;
         Ok(self.outcome(submitted, sent - submitted))
+    }
+
+    fn stopped(&self, (line, error): &Stop) -> String {
+        format!(
+            "{}; the lines before it are submitted. To continue, repeat the command with the whole input, in which you \
+             may correct or remove that line",
+            self.input.at_line(*line, &error.to_string())
+        )
     }
 
     fn outcome(&self, submitted: u64, with_known_keys: u64) -> Outcome {
@@ -215,34 +217,54 @@ async fn check_jobs(client: &Client, input: &Input, bulk: &[Item]) -> Result<(),
     }
 }
 
-/// Submits the next jobs of one group. Returns how many of them are new.
-async fn submit_part(group: Client, id: u64, mut from_lines: u64, part: &Part) -> Result<u64, Stop> {
-    match advance(&group, id, from_lines, part).await {
-        Err((_, ClientError::Refused { .. })) if part.len() > 1 => {}
-        outcome => return outcome,
-    }
-    // Only single jobs tell us which line is refused.
+/// Submits the next lines, and advances `record`. Returns how many jobs are new.
+///
+/// No line after a refused one should be submitted. So we only send to several groups at once if all expect to accept
+/// their lines. Otherwise we go line by line.
+async fn submit_bulk(client: &Client, record: &mut Record, mut lines: Part) -> Result<u64, Stop> {
+    let has_one_group = lines.iter().all(|(item, _)| item.group == lines[0].0.group);
+    let jobs = || lines.iter().map(|(item, _)| item.line.job.clone()).collect();
     let mut submitted = 0;
-    for single in part.chunks(1) {
-        submitted += advance(&group, id, from_lines, single).await?;
-        from_lines = single[0].1.lines;
+    if has_one_group || client.would_accept(jobs(), CALL_TIMEOUT).await.map_err(|error| (lines[0].0.number, error))? {
+        let mut parts: BTreeMap<GroupId, Part> = BTreeMap::new();
+        for line in lines.drain(..) {
+            parts.entry(line.0.group).or_default().push(line);
+        }
+        let outcomes = join_all(parts.values().map(|part| advance(client, record, part))).await;
+        for ((group, part), outcome) in parts.into_iter().zip(outcomes) {
+            match outcome {
+                Ok(new) => {
+                    submitted += new;
+                    record.groups.extend(part.last().map(|(_, counted)| (group, *counted)));
+                }
+                Err((_, ClientError::Refused { .. })) => lines.extend(part),
+                Err(stop) => return Err(stop),
+            }
+        }
+        lines.sort_by_key(|(item, _)| item.number);
+    }
+    for line @ (item, counted) in &lines {
+        submitted += advance(client, record, std::slice::from_ref(line)).await?;
+        record.groups.insert(item.group, *counted);
     }
     Ok(submitted)
 }
 
-async fn advance(group: &Client, id: u64, from_lines: u64, items: &[(Item, ImportProgress)]) -> Result<u64, Stop> {
+/// Submits lines of one group. Returns how many jobs are new.
+async fn advance(client: &Client, record: &Record, items: &[(Item, ImportProgress)]) -> Result<u64, Stop> {
+    let group = items[0].0.group;
     let with_steps = items.iter().zip(0..).filter(|((item, _), _)| !item.line.steps.is_empty());
     let steps = with_steps
         .map(|((item, _), position)| (position, Progress { steps: item.line.steps.clone(), ..Progress::default() }));
     let request = ImportRequest {
-        id,
-        from_lines,
+        id: record.id,
+        from_lines: record.lines_in(group),
         to: items.last().map(|(_, counted)| *counted),
         jobs: items.iter().map(|(item, _)| item.line.job.clone()).collect(),
         steps: steps.collect(),
         session: None,
     };
-    let reply = group.call(request, CALL_TIMEOUT).await.map_err(|error| (items[0].0.number, error))?;
+    let reply = client.in_group(group).call(request, CALL_TIMEOUT).await.map_err(|error| (items[0].0.number, error))?;
     Ok(reply.jobs.iter().filter(|job| !job.duplicate).count() as u64)
 }
 
