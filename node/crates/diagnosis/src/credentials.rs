@@ -11,6 +11,7 @@ use crate::Kind;
 const WARNS_BEFORE_MS: Millis = Millis::HOUR.times(7 * 24);
 
 /// A token that lasts a day or less, such as a guest's, is meant to expire.
+const SHORT_LIFE_MS: Millis = Millis::DAY;
 
 /// A client counts as active after this many calls, each at least `CALL_GAP_MS_MIN` after the previous one.
 const CALLS_MIN: u32 = 3;
@@ -256,7 +257,7 @@ impl User {
                 && usage.calls.first_ms <= earlier.expires_ms
         });
         let left_ms = credential.expires_ms - now;
-        let is_day_token = credential.token.is_some() && lifetime_ms <= Millis::DAY && !self.was_warned;
+        let is_day_token = credential.token.is_some() && lifetime_ms <= SHORT_LIFE_MS && !self.was_warned;
         if left_ms > WARNS_BEFORE_MS || is_day_token || (is_short_lived && was_renewed_in_time) {
             return None;
         }

@@ -151,7 +151,7 @@ impl ReplicaHistory {
             return None;
         }
         let problem = Kind::FrequentElections.problem(sample.node, format!("the leader has changed {count} times"));
-        Some(Problem { since_ms: (*self.elections_ms.front()?).0, ..problem })
+        Some(Problem { since_ms: self.elections_ms.front()?.0, ..problem })
     }
 
     fn behind(&self, sample: &ReplicaSample, follower: &FollowerSample) -> Option<Problem> {

@@ -62,7 +62,7 @@ impl Jobs {
                 Condition::Finished(parent) => {
                     self.blocked.signal(&condition, Some(self.final_state_of(*parent)), self.next_id);
                 }
-                Condition::Batch(name) => self.signal_batch(name.clone()),
+                Condition::Batch(name) => self.signal_batch(name),
                 Condition::Event(_) => {}
             }
         }

@@ -187,7 +187,7 @@ impl Users {
                 self.grants.insert(name.clone(), grant.clone());
             }
             Change::RecordCertificate(certificate) => {
-                self.certificates.record(name, *certificate, at.now.as_wall_time())?
+                self.certificates.record(name, *certificate, at.now.as_wall_time())?;
             }
             Change::Disable => {
                 let user = self.get_or_add(name)?;

@@ -395,7 +395,7 @@ impl JobOptions {
     pub(super) fn extend_expiry(&mut self, by_ms: Millis) {
         for option in self.iter_mut() {
             if let JobOption::Expires { after_ms } = option {
-                *after_ms = *after_ms + by_ms;
+                *after_ms += by_ms;
             }
         }
     }

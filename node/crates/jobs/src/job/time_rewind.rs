@@ -188,7 +188,7 @@ impl Job {
             return;
         }
         if self.awaits_run_at() {
-            self.run_at_ms = self.run_at_ms + (before.wait_ms - moved.wait_ms);
+            self.run_at_ms += before.wait_ms - moved.wait_ms;
         }
         self.set_moved(moved);
     }
@@ -204,11 +204,11 @@ impl Job {
             let claim_index = self.last_event(HistoryKind::Claimed).map_or(0, |claim| claim.index);
             let wait = self.start_of_wait().filter(|start| self.awaits_run_at() && start.index >= claim_index);
             if wait.is_some_and(was_behind) {
-                forwards.wait_ms = forwards.wait_ms + reversal.by_ms;
+                forwards.wait_ms += reversal.by_ms;
                 forwards.index = forwards.index.max(reversal.index);
             }
             if self.start_of_expiry().is_some_and(was_behind) {
-                forwards.expiry_ms = forwards.expiry_ms + reversal.by_ms;
+                forwards.expiry_ms += reversal.by_ms;
                 forwards.index = forwards.index.max(reversal.index);
             }
         }
@@ -225,7 +225,7 @@ impl Job {
         if new == Forwards::default() {
             return;
         }
-        self.run_at_ms = self.run_at_ms + new.wait_ms;
+        self.run_at_ms += new.wait_ms;
         self.options.extend_expiry(new.expiry_ms);
         let moved = self.moved();
         let forwards = Forwards {

@@ -254,7 +254,7 @@ impl Jobs {
     pub(super) fn start_waiting(&mut self, id: JobId) {
         for condition in Vec::from_iter(self.live.expect(id).conditions()) {
             match condition {
-                Condition::Batch(name) => self.signal_batch(name),
+                Condition::Batch(name) => self.signal_batch(&name),
                 Condition::Finished(parent) if self.is_remote(parent) => self.outbox.watch(parent, id),
                 _ => {}
             }

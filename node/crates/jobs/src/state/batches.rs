@@ -139,16 +139,16 @@ impl Jobs {
         {
             table.remove(&oldest);
         }
-        self.signal_batch(name);
+        self.signal_batch(&name);
     }
 
     /// Signals the jobs that wait for a batch, if the batch has finished.
-    pub(crate) fn signal_batch(&mut self, name: Name) {
-        if let Some(Parent::Finished(state)) = self.batches.table.get(&name).map(Batch::as_parent) {
+    pub(crate) fn signal_batch(&mut self, name: &Name) {
+        if let Some(Parent::Finished(state)) = self.batches.table.get(name).map(Batch::as_parent) {
             let condition = Condition::Batch(name.clone());
             self.blocked.signal(&condition, Some(state), self.next_id);
             if state != JobState::Completed && self.blocked.waiting_for(&condition, self.next_id).next().is_some() {
-                self.end_run(&name);
+                self.end_run(name);
             }
         }
     }

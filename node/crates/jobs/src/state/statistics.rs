@@ -19,11 +19,10 @@ use crate::{
     job::{FinishedJobs, Job},
 };
 
-/// The statistics cover the current and the previous minute.
-
 /// The minimum time span that the statistics cover, so that the first job does not produce a huge rate.
 const SPAN_MIN_MS: Millis = Millis(1_000);
 
+/// The statistics cover the current and the previous minute.
 fn minute_of(time_ms: LogTime) -> u64 {
     time_ms.0 / Millis::MINUTE.0
 }

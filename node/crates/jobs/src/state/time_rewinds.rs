@@ -228,7 +228,7 @@ impl Jobs {
                 jumps.last = Some((self.skipped.to_steady(at.now), jump_ms));
             }
             if !self.rewinds.table.is_empty() {
-                jumps.passed_ms = jumps.passed_ms + (jump_ms - reversed_ms);
+                jumps.passed_ms += jump_ms - reversed_ms;
             }
             self.rewinds.set_jumps(jumps);
         }

@@ -81,7 +81,7 @@ enum Purpose {
 /// An action that is performed after a delay.
 #[derive(Clone, Debug)]
 enum DelayedAction {
-    Request(usize, Op, Option<SessionCall>, Purpose),
+    Request(usize, Box<Op>, Option<SessionCall>, Purpose),
     OutboxBatch(Delivery),
     GiveUp(Leader, u64),
 }
@@ -196,7 +196,7 @@ impl CrossGroupWorkload {
                 (group_index, Op::Trim(trim), Purpose::Other)
             }
         };
-        self.delay(groups, DelayedAction::Request(group_index, op, None, purpose));
+        self.delay(groups, DelayedAction::Request(group_index, Box::new(op), None, purpose));
     }
 
     /// Records that a group may have deleted the jobs that finished before `before_ms`.
@@ -231,7 +231,12 @@ impl CrossGroupWorkload {
                 Op::Submit(Submit { read: Some(Readings { parents, lock, ..Readings::default() }), ..submit.clone() });
             self.delay(
                 groups,
-                DelayedAction::Request(group_index, op, call, Purpose::Child { parent, if_failed, call, has_result }),
+                DelayedAction::Request(
+                    group_index,
+                    Box::new(op),
+                    call,
+                    Purpose::Child { parent, if_failed, call, has_result },
+                ),
             );
         }
     }
@@ -254,7 +259,7 @@ impl CrossGroupWorkload {
             Some(retry) if self.parents.contains_key(&job) => Op::Retry(retry),
             _ => return,
         };
-        self.delay(groups, DelayedAction::Request(group_index_of(job), op, None, Purpose::Retry(job)));
+        self.delay(groups, DelayedAction::Request(group_index_of(job), Box::new(op), None, Purpose::Retry(job)));
     }
 
     /// Schedules an action after a random delay, which is usually short but sometimes up to two seconds.
@@ -273,7 +278,7 @@ impl CrossGroupWorkload {
             match delayed {
                 DelayedAction::Request(group_index, op, call, purpose) => {
                     let Some(node) = groups[group_index].leaders().into_iter().choose(&mut self.rng) else { continue };
-                    self.pending.insert((group_index, groups[group_index].call(node, op, call)?), purpose);
+                    self.pending.insert((group_index, groups[group_index].call(node, *op, call)?), purpose);
                 }
                 DelayedAction::OutboxBatch(delivery) => {
                     let group_index = GroupId(delivery.to).position();
@@ -366,7 +371,10 @@ impl CrossGroupWorkload {
         arrival.lookups = lookups;
         match arrival.op() {
             (Some(op), again) => {
-                self.delay(groups, DelayedAction::Request(group_index, op, None, Purpose::Arrival(delivery, again)));
+                self.delay(
+                    groups,
+                    DelayedAction::Request(group_index, Box::new(op), None, Purpose::Arrival(delivery, again)),
+                );
             }
             (None, _) => self.confirm(groups, delivery),
         }
@@ -382,7 +390,7 @@ impl CrossGroupWorkload {
         if let Some(receipt) = batch.receipt()
             && self.rng.random_bool(0.9)
         {
-            self.delay(groups, DelayedAction::Request(from.0, receipt, None, Purpose::Other));
+            self.delay(groups, DelayedAction::Request(from.0, Box::new(receipt), None, Purpose::Other));
         }
         self.delayed.retain(
             |(_, delayed)| !matches!(delayed, DelayedAction::GiveUp(own, receiver) if (*own, *receiver) == (from, to)),
@@ -430,7 +438,7 @@ impl CrossGroupWorkload {
                     let keep = Op::Relay(Relay::Keep { event, groups: vec![group_index as u64 + 1] });
                     self.delay(
                         groups,
-                        DelayedAction::Request(sender_group, keep, None, Purpose::Event(submitted[0].id)),
+                        DelayedAction::Request(sender_group, Box::new(keep), None, Purpose::Event(submitted[0].id)),
                     );
                 }
             }
@@ -469,7 +477,10 @@ impl CrossGroupWorkload {
                     }
                 }
                 let acks = jobs.iter().map(|job| Ack::new(job.id, job.token, result_of(job.id))).collect();
-                self.delay(groups, DelayedAction::Request(group_index, Op::Ack(Acks { acks }), None, Purpose::Other));
+                self.delay(
+                    groups,
+                    DelayedAction::Request(group_index, Box::new(Op::Ack(Acks { acks })), None, Purpose::Other),
+                );
             }
             _ => {}
         }
