@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use raftdeck_shared::wire::{BulkRequest, QueueLimits, SetLimitsRequest};
+use raftdeck_shared::wire::{After, BulkRequest, NewJob, QueueLimits, SetLimitsRequest, Unique};
 use raftdeck_test_support::cluster::Cluster;
 use serde_json::{Value, json};
 
@@ -50,7 +50,15 @@ async fn each_mistake_is_refused_by_each_client_and_changes_nothing() {
     for mistake in rows("replacement") {
         let mut job = json!({"handler": "echo", "payload": "new", "unique": {"key": "report", "if_exists": "replace"}});
         job.as_object_mut().unwrap().extend(mistake["options"].as_object().unwrap().clone());
-        let new_job = raftdeck_http::lines::read(&job.to_string(), 0).unwrap().job;
+        let parents = job["after"].as_array().into_iter().flatten();
+        let new_job = NewJob {
+            handler: "echo".into(),
+            unique: Some(Unique { key: "report".into(), if_exists: "replace".into(), ..Unique::default() }),
+            key: job["key"].as_str().unwrap_or_default().into(),
+            batch: job["batch"].as_str().unwrap_or_default().into(),
+            after: parents.map(|parent| After { job: parent.as_u64().unwrap(), ..After::default() }).collect(),
+            ..NewJob::default()
+        };
         assert_all_say(
             mistake,
             &[
