@@ -160,6 +160,8 @@ async fn random_queries_find_what_a_plain_filter_finds() {
             assert_eq!(count(&client, &query).await, matching.len() as u64, "{query}, {groups} groups");
             if round > 50 && round % 3 == 0 {
                 let gone = Vec::from_iter(matching.iter().filter(|job| job.finished_at_ms.is_some()).map(|job| job.id));
+                // A bulk action refuses the word `waiting`.
+                let query = query.replace("waiting", "available,scheduled,retryable,blocked,suspended");
                 let request = BulkAction::Purge.on(&format!("state:finished {query}").parse().unwrap());
                 assert_eq!(client.bulk(request, TIMEOUT, |_| ()).await.unwrap().done, gone.len() as u64, "{query}");
                 jobs.retain(|job| !gone.contains(&job.id));

@@ -67,6 +67,7 @@ const OF_ANY_QUEUE: &[&str] = &[
     "Jobs.Release",
     "Jobs.Register",
     "Jobs.Limits",
+    "Jobs.Imports",
     "BulkActions.RetryDependents",
     "BulkActions.CountDependents",
     "Watch.Watch",
