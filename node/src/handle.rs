@@ -31,7 +31,7 @@ use thiserror::Error;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_rusqlite::rusqlite::Connection;
 
-use crate::state_thread::StateThread;
+use crate::{api::PublishedTasks, state_thread::StateThread};
 
 /// Maximum number of requests queued for the replica. Further requests are refused.
 const REQUESTS_MAX: usize = 4096;
@@ -167,6 +167,7 @@ pub struct Handle {
     revision: watch::Receiver<i64>,
     users: watch::Receiver<Users>,
     key_auth: watch::Receiver<Auth>,
+    tasks: watch::Receiver<Arc<PublishedTasks>>,
     /// Large key-value operations queue on this lock while another one is in flight.
     pub(crate) large_op_lock: std::sync::Arc<tokio::sync::Mutex<()>>,
     /// The state database thread. The driver sets this before serving any request.
@@ -393,6 +394,11 @@ impl Handle {
         self.key_auth.borrow()
     }
 
+    /// Returns the tasks that this replica has applied.
+    pub(crate) fn tasks(&self) -> Arc<PublishedTasks> {
+        Arc::clone(&self.tasks.borrow())
+    }
+
     #[must_use]
     pub fn watch_users(&self) -> watch::Receiver<Users> {
         self.users.clone()
@@ -415,6 +421,7 @@ pub struct Inbox {
     pub(crate) revision: watch::Sender<i64>,
     pub(crate) users: watch::Sender<Users>,
     pub(crate) key_auth: watch::Sender<Auth>,
+    pub(crate) tasks: watch::Sender<Arc<PublishedTasks>>,
     pub(crate) state_db: Arc<OnceLock<StateThread>>,
     pub(crate) progress: Arc<AtomicU64>,
 }
@@ -429,6 +436,7 @@ pub fn channel() -> (Handle, Inbox) {
     let (revision, revision_receiver) = watch::channel(0);
     let (users, users_receiver) = watch::channel(Users::default());
     let (key_auth, key_auth_receiver) = watch::channel(Auth::default());
+    let (tasks, tasks_receiver) = watch::channel(Arc::default());
     let handle = Handle {
         requests,
         peers,
@@ -437,6 +445,7 @@ pub fn channel() -> (Handle, Inbox) {
         revision: revision_receiver,
         users: users_receiver,
         key_auth: key_auth_receiver,
+        tasks: tasks_receiver,
         large_op_lock: Default::default(),
         state_db: Arc::default(),
         progress: Arc::default(),
@@ -453,6 +462,7 @@ pub fn channel() -> (Handle, Inbox) {
             revision,
             users,
             key_auth,
+            tasks,
             state_db,
             progress,
         },

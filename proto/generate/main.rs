@@ -121,6 +121,7 @@ fn recorded(mut builder: Builder, set: &FileDescriptorSet) -> Builder {
         "Grant",
         "ChangeJobRequest",
         "QuietRequest",
+        "ForgetTaskRequest",
     ];
     for name in messages.chain(members).chain(job_events).chain(statuses).chain(jobs).chain(keys).chain(requests) {
         let path = format!(".raftdeck.v1.{name}");

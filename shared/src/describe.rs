@@ -318,6 +318,7 @@ pub fn request(request: &Request, names: Names<'_>) -> String {
         }
         Request::Event(name) => format!("let event {name} happen"),
         Request::ChangeJob(request) => format!("{} job {}", request.change, request.id),
+        Request::ForgetTask(request) => format!("forget task {} of queue {}", request.handler, request.queue),
         Request::Quiet(request) if request.quiet => format!("give worker {} no new jobs", request.worker),
         Request::Quiet(request) => format!("give worker {} jobs again", request.worker),
         Request::Etcd(call) => {

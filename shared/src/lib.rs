@@ -55,6 +55,8 @@ pub mod system;
 #[doc(hidden)]
 pub mod task;
 #[doc(hidden)]
+pub mod tasks;
+#[doc(hidden)]
 pub mod text_file;
 mod unary;
 #[doc(hidden)]

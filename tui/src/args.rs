@@ -103,7 +103,8 @@ static FIRST: &[Verb] = &[
     Verb::of::<jobs::show::ShowArgs>("job", "Show a job and its history"),
     Verb::of::<queues::list::Queues>("queues", "List queues with job counts"),
     Verb::of::<limits::Limits>("limits", "List queue limits, and the jobs that they hold back"),
-    Verb::of::<workers::list::Workers>("workers", "List registered workers with their handlers and labels"),
+    Verb::of::<workers::list::Workers>("workers", "List registered workers, and the tasks that workers have declared"),
+    Verb::of::<workers::tasks::Tasks>("tasks", "List declared tasks with their options and arguments"),
     Verb::of::<nodes::list::Nodes>("nodes", "List nodes with their addresses, versions, memory and disks"),
     Verb::of::<problems::list::Problems>("problems", "List what is wrong, and since when; `status` adds the remedies"),
     Verb::of::<problems::incidents::Incidents>(

@@ -25,6 +25,7 @@ pub(crate) fn claim(jobs: u32) -> Op {
         max_jobs: jobs,
         lease_ms: Millis(10_000),
         round_robin: false,
+        terms: Default::default(),
     })
 }
 

@@ -33,6 +33,7 @@ pub(super) fn callers(path: &str) -> Option<Callers> {
         | "/raftdeck.v1.Jobs/Schedules"
         | "/raftdeck.v1.Jobs/Limits"
         | "/raftdeck.v1.BulkActions/CountDependents"
+        | "/raftdeck.v1.Jobs/Tasks"
         | "/raftdeck.v1.Jobs/Workers" => READERS_OF_JOBS,
         "/raftdeck.v1.BulkActions/Act" | "/raftdeck.v1.BulkActions/RetryDependents" => OPERATORS,
         "/raftdeck.v1.Configuration/GetConfig" => READERS,
@@ -137,7 +138,15 @@ pub(super) fn respects_queues(path: &str) -> bool {
             is_by_queue
                 || matches!(
                     call,
-                    "Calls" | "OpenSession" | "Get" | "List" | "Limits" | "AwaitJobs" | "CheckJobs" | "Imports"
+                    "Calls"
+                        | "OpenSession"
+                        | "Get"
+                        | "List"
+                        | "Limits"
+                        | "AwaitJobs"
+                        | "CheckJobs"
+                        | "Imports"
+                        | "Tasks"
                 )
         }
         Some(("/raftdeck.v1.BulkActions", _)) => true,

@@ -30,6 +30,7 @@ use raftdeck_shared::{
 };
 use tokio::{net::TcpListener, sync::watch};
 
+pub(crate) use self::jobs::PublishedTasks;
 use self::jobs::{BulkService, JobsService};
 use crate::{
     access::{Gate, Tls},

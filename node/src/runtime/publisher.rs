@@ -17,6 +17,7 @@ use tracing::{error, info, warn};
 
 use super::setup::Setup;
 use crate::{
+    api::PublishedTasks,
     handle::{Inbox, Leadership, ReplicaState},
     journal::outages::{Outages, record_lost_directory},
     net::transport::Outbox,
@@ -70,6 +71,7 @@ impl Publisher {
         let replica = scheduler.replica();
         // A resync starts from an empty replica. Until it catches up, keep using the users and members that we knew.
         let is_wiped = replica.machine().applied() < self.published.applied;
+        publish_tasks(replica, inbox);
         if !is_wiped {
             self.published.applied = replica.machine().applied();
             publish_keys(replica, inbox);
@@ -183,6 +185,13 @@ impl Publisher {
             }
             self.observer.record(What::Clock(ClockCompared { ahead_ms }));
         }
+    }
+}
+
+fn publish_tasks(replica: &Replica, inbox: &Inbox) {
+    let jobs = &replica.machine().service().jobs;
+    if !inbox.tasks.borrow().is_current(jobs) {
+        inbox.tasks.send_replace(PublishedTasks::of(jobs, replica.machine().applied()));
     }
 }
 

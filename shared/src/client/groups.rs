@@ -22,6 +22,7 @@ use super::{
 use crate::{
     groups::{GROUPS_MAX, GroupSet, Scope},
     ids::GroupId,
+    tasks,
     wire::{answer::Outcome, call::Request},
 };
 
@@ -144,6 +145,14 @@ impl Client {
         // Whether we could split this request into one request per group, should the node refuse to do so.
         let can_split = groups.only().is_none() && !matches!(request, Request::ChangeSchedule(_));
         match client.call_with(request.clone(), deadline.left(), client.base_timeout()).await {
+            // The job's task may be declared for another group. A node knows which.
+            Err(ClientError::Refused { code: Code::InvalidArgument, .. })
+                if tasks::may_move(tasks::new_jobs(&mut request.clone()))
+                    && !matches!(request, Request::ImportJobs(_)) =>
+            {
+                let unrouted = self.client_for_groups(GroupSet::all_with_first(count));
+                unrouted.call_with(request.clone(), deadline.left(), unrouted.base_timeout()).await
+            }
             // Split the request ourselves, because a node accepts no more leases in one request than a group does.
             Err(ClientError::Refused { code: Code::InvalidArgument, .. }) if can_split => {
                 let call = |group| {

@@ -273,7 +273,12 @@ impl Client {
         timeout: Duration,
     ) -> Result<wire::Settled, ClientError> {
         only_outcome(
-            self.call(wire::ReleaseRequest { leases: vec![lease], delay_ms, session: None }, timeout).await?.settled,
+            self.call(
+                wire::ReleaseRequest { leases: vec![lease], delay_ms, session: None, misfit: String::new() },
+                timeout,
+            )
+            .await?
+            .settled,
         )
     }
 

@@ -101,6 +101,10 @@ fn add(mut sum: Outcome, next: Outcome) -> Outcome {
             sum.changed |= next.changed;
             sum.index = 0;
         }
+        (ForgetTask(sum), ForgetTask(next)) => {
+            sum.changed |= next.changed;
+            sum.index = 0;
+        }
         (Purge(sum), Purge(next)) => {
             sum.before_ms = sum.before_ms.min(next.before_ms);
             sum.index = 0;

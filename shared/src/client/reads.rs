@@ -1,4 +1,4 @@
-//! Reads single jobs, schedules, limits and workers.
+//! Reads single jobs, schedules, limits, workers and tasks.
 //!
 //! A read that spans several groups is assembled by a node. Such a read is linearizable within each group, and fails if
 //! any group fails. It has no single log index, so it ignores `min_index` and its reply has `applied` set to 0.
@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::TryFutureExt as _;
 use raftdeck_types::{JobState, duration::millis};
-use tonic::Response;
+use tonic::{Code, Response};
 
 use super::{
     Client, ClientError, jobs,
@@ -131,6 +131,26 @@ impl Client {
             client.read(request, deadline, |mut c, r| async move { c.workers(r).await }).err_into()
         })
         .await
+    }
+
+    /// Lists the tasks that workers have declared, by name and queue.
+    pub async fn tasks(&self, timeout: Duration) -> Result<Vec<wire::Task>, ClientError> {
+        let deadline = Deadline::after(timeout);
+        let mut tasks = Vec::new();
+        let mut after = String::new();
+        loop {
+            let request = wire::TasksRequest { after, with_arguments: true };
+            let page = match self.read(request, deadline, |mut c, r| async move { c.tasks(r).await }).err_into().await {
+                // During an upgrade, there are no declarations yet.
+                Err(ClientError::Refused { code: Code::Unimplemented, .. }) => return Ok(Vec::new()),
+                page => page?,
+            };
+            tasks.extend(page.tasks);
+            if page.next.is_empty() {
+                return Ok(tasks);
+            }
+            after = page.next;
+        }
     }
 
     /// Runs `read` with the client for a queue's groups, or for all groups if the queue name is empty.

@@ -793,7 +793,7 @@ pub struct Call {
     pub group: u64,
     #[prost(
         oneof = "call::Request",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 21, 13, 22, 23, 24, 25, 26, 27, 28, 30"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 21, 13, 22, 23, 24, 25, 26, 27, 28, 29, 30"
     )]
     pub request: ::core::option::Option<call::Request>,
 }
@@ -843,6 +843,8 @@ pub mod call {
         ChangeJob(super::ChangeJobRequest),
         #[prost(message, tag = "28")]
         ImportJobs(super::ImportRequest),
+        #[prost(message, tag = "29")]
+        ForgetTask(super::ForgetTaskRequest),
         #[prost(message, tag = "30")]
         Keys(super::KeysRequest),
     }
@@ -853,7 +855,7 @@ pub struct Answer {
     pub number: u64,
     #[prost(
         oneof = "answer::Outcome",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 21, 13, 22, 23, 24, 25, 26, 27, 28, 30, 15"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 21, 13, 22, 23, 24, 25, 26, 27, 28, 29, 30, 15"
     )]
     pub outcome: ::core::option::Option<answer::Outcome>,
 }
@@ -903,6 +905,8 @@ pub mod answer {
         ChangeJob(super::ChangeJobReply),
         #[prost(message, tag = "28")]
         ImportJobs(super::SubmitBulkReply),
+        #[prost(message, tag = "29")]
+        ForgetTask(super::ForgetTaskReply),
         #[prost(message, tag = "30")]
         Keys(super::KeysReply),
         #[prost(message, tag = "15")]
@@ -985,6 +989,7 @@ pub struct SessionCall {
     #[prost(uint64, tag = "2")]
     pub seq: u64,
 }
+/// If the handler is a declared `Task`, the node takes each option that is left out from the declaration.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct NewJob {
     #[prost(string, tag = "1")]
@@ -1050,6 +1055,13 @@ pub struct NewJob {
     /// failure.
     #[prost(uint64, tag = "22")]
     pub retry_of: u64,
+    /// The submitter has the task's code. The job is then refused if the nodes run a handler of that name, and it takes no
+    /// options from a declaration for another queue.
+    #[prost(bool, tag = "23")]
+    pub is_task: bool,
+    /// the fields that are empty on purpose, whatever the task declares
+    #[prost(string, repeated, tag = "24")]
+    pub unset: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Makes the submit fail with OUT_OF_RANGE unless this fencing token still holds the lock or leads the election.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1223,7 +1235,7 @@ pub struct ClaimRequest {
     /// name of the worker, shown with its leases
     #[prost(string, tag = "1")]
     pub worker: ::prost::alloc::string::String,
-    /// empty: every queue
+    /// empty: every queue, but each of the worker's tasks only from the queue it declares
     #[prost(string, repeated, tag = "2")]
     pub queues: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// the handlers that this worker can run; a lone "*" means any handler in the named queues
@@ -1241,6 +1253,13 @@ pub struct ClaimRequest {
     /// take one job from each queue in turn, instead of the most urgent jobs overall
     #[prost(bool, tag = "60")]
     pub round_robin: bool,
+    /// take each task only from the queue that it declares, although `queues` is not empty
+    #[prost(bool, tag = "61")]
+    pub as_declared: bool,
+    /// The worker stops an attempt at its timeout, and then fails it. The job keeps its lease and its ordering key until
+    /// then. Otherwise the cluster ends the attempt at its timeout, even if the worker is still running it.
+    #[prost(bool, tag = "62")]
+    pub reports_timeouts: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ClaimReply {
@@ -1424,6 +1443,10 @@ pub struct ReleaseRequest {
     /// snoozes the jobs for this long; 0: they are available at once
     #[prost(uint64, tag = "3")]
     pub delay_ms: u64,
+    /// If not empty, why the jobs' arguments do not fit this worker's function. The cluster then chooses the delay, and
+    /// discards a job with this reason once such delays add up to an hour. Nodes before 0.9.0 use `delay_ms` instead.
+    #[prost(string, tag = "4")]
+    pub misfit: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReportRequest {
@@ -1479,6 +1502,76 @@ pub struct RegisterRequest {
     pub stopping: bool,
     #[prost(message, optional, tag = "5")]
     pub session: ::core::option::Option<SessionCall>,
+    /// Declares some of the handlers as tasks. A task for a queue that the caller may not use is left out.
+    #[prost(message, repeated, tag = "6")]
+    pub tasks: ::prost::alloc::vec::Vec<Task>,
+}
+/// A handler with its queue, its job options and its arguments. A declaration outlives its worker. For each name and
+/// queue, the worker that started last decides. The cluster does not check a job's arguments.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Task {
+    /// The handler, the queue and the options. Must not have a payload, `run_at_ms`, an idempotency key, a fence,
+    /// `retry_of`, or single jobs to wait for.
+    #[prost(message, optional, tag = "1")]
+    pub job: ::core::option::Option<NewJob>,
+    /// the fields of a job's payload, which is a JSON object
+    #[prost(message, repeated, tag = "2")]
+    pub arguments: ::prost::alloc::vec::Vec<Argument>,
+    /// in a reply: who has declared it
+    #[prost(string, tag = "3")]
+    pub worker: ::prost::alloc::string::String,
+    /// In a reply: the caller must name the queue, because it may use all queues and the task's worker may not.
+    #[prost(bool, tag = "4")]
+    pub needs_queue: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Argument {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// in the worker's language; may be empty
+    #[prost(string, tag = "2")]
+    pub r#type: ::prost::alloc::string::String,
+    #[prost(bool, tag = "3")]
+    pub optional: bool,
+    /// as JSON; empty if it has none, or the worker does not tell
+    #[prost(string, tag = "4")]
+    pub default: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TasksRequest {
+    /// the `next` of the previous page
+    #[prost(string, tag = "1")]
+    pub after: ::prost::alloc::string::String,
+    #[prost(bool, tag = "2")]
+    pub with_arguments: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TasksReply {
+    /// by name and queue
+    #[prost(message, repeated, tag = "1")]
+    pub tasks: ::prost::alloc::vec::Vec<Task>,
+    /// empty on the last page
+    #[prost(string, tag = "2")]
+    pub next: ::prost::alloc::string::String,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ForgetTaskRequest {
+    #[prost(string, tag = "1")]
+    pub handler: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub queue: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "3")]
+    pub session: ::core::option::Option<SessionCall>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ForgetTaskReply {
+    /// false if there was no such declaration
+    #[prost(bool, tag = "1")]
+    pub changed: bool,
+    #[prost(uint64, tag = "2")]
+    pub index: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Label {
@@ -2610,8 +2703,8 @@ pub mod jobs_client {
         ) -> std::result::Result<tonic::Response<super::ReportReply>, tonic::Status> {
             crate::unary::call(&mut self.inner, "/raftdeck.v1.Jobs/Report", request.into_request()).await
         }
-        /// Registers a worker with its handlers and labels. A worker repeats this every 30 s, and is forgotten after 2 minutes
-        /// of silence. Jobs can be submitted for its handlers even if they are not in the cluster file.
+        /// Registers a worker with its handlers, tasks and labels. A worker repeats this every 30 s, and is forgotten after
+        /// 2 minutes of silence. Jobs can be submitted for its handlers even if they are not in the cluster file.
         pub async fn register(
             &mut self,
             request: impl tonic::IntoRequest<super::RegisterRequest>,
@@ -2630,6 +2723,23 @@ pub mod jobs_client {
             request: impl tonic::IntoRequest<super::WorkersRequest>,
         ) -> std::result::Result<tonic::Response<super::WorkersReply>, tonic::Status> {
             crate::unary::call(&mut self.inner, "/raftdeck.v1.Jobs/Workers", request.into_request()).await
+        }
+        /// Lists the tasks that workers have declared for the caller's queues.
+        pub async fn tasks(
+            &mut self,
+            request: impl tonic::IntoRequest<super::TasksRequest>,
+        ) -> std::result::Result<tonic::Response<super::TasksReply>, tonic::Status> {
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Jobs/Tasks", request.into_request()).await
+        }
+        /// Deletes a declaration, for a task that was removed or has moved to another queue.
+        pub async fn forget_task(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ForgetTaskRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ForgetTaskReply>,
+            tonic::Status,
+        > {
+            crate::unary::call(&mut self.inner, "/raftdeck.v1.Jobs/ForgetTask", request.into_request()).await
         }
         /// Suspends, unsuspends or terminates a job. A job in the wrong state gets OUT_OF_RANGE.
         pub async fn change_job(
@@ -2845,8 +2955,8 @@ pub mod jobs_server {
             &self,
             request: tonic::Request<super::ReportRequest>,
         ) -> std::result::Result<tonic::Response<super::ReportReply>, tonic::Status>;
-        /// Registers a worker with its handlers and labels. A worker repeats this every 30 s, and is forgotten after 2 minutes
-        /// of silence. Jobs can be submitted for its handlers even if they are not in the cluster file.
+        /// Registers a worker with its handlers, tasks and labels. A worker repeats this every 30 s, and is forgotten after
+        /// 2 minutes of silence. Jobs can be submitted for its handlers even if they are not in the cluster file.
         async fn register(
             &self,
             request: tonic::Request<super::RegisterRequest>,
@@ -2860,6 +2970,16 @@ pub mod jobs_server {
             &self,
             request: tonic::Request<super::WorkersRequest>,
         ) -> std::result::Result<tonic::Response<super::WorkersReply>, tonic::Status>;
+        /// Lists the tasks that workers have declared for the caller's queues.
+        async fn tasks(
+            &self,
+            request: tonic::Request<super::TasksRequest>,
+        ) -> std::result::Result<tonic::Response<super::TasksReply>, tonic::Status>;
+        /// Deletes a declaration, for a task that was removed or has moved to another queue.
+        async fn forget_task(
+            &self,
+            request: tonic::Request<super::ForgetTaskRequest>,
+        ) -> std::result::Result<tonic::Response<super::ForgetTaskReply>, tonic::Status>;
         /// Suspends, unsuspends or terminates a job. A job in the wrong state gets OUT_OF_RANGE.
         async fn change_job(
             &self,
@@ -3087,6 +3207,14 @@ pub mod jobs_server {
                 }
                 "/raftdeck.v1.Jobs/Workers" => {
                     crate::unary::Handler::new(&self.inner, |service, request| T::workers(service, request))
+                        .serve(unary, req)
+                }
+                "/raftdeck.v1.Jobs/Tasks" => {
+                    crate::unary::Handler::new(&self.inner, |service, request| T::tasks(service, request))
+                        .serve(unary, req)
+                }
+                "/raftdeck.v1.Jobs/ForgetTask" => {
+                    crate::unary::Handler::new(&self.inner, |service, request| T::forget_task(service, request))
                         .serve(unary, req)
                 }
                 "/raftdeck.v1.Jobs/ChangeJob" => {
@@ -3724,6 +3852,8 @@ pub mod forward_request {
         CheckJobs = 9,
         /// and of `Jobs.Imports`
         Imports = 10,
+        /// and of `Jobs.Tasks`
+        Tasks = 11,
     }
     impl Method {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -3743,6 +3873,7 @@ pub mod forward_request {
                 Self::Inquiry => "METHOD_INQUIRY",
                 Self::CheckJobs => "METHOD_CHECK_JOBS",
                 Self::Imports => "METHOD_IMPORTS",
+                Self::Tasks => "METHOD_TASKS",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -3759,6 +3890,7 @@ pub mod forward_request {
                 "METHOD_INQUIRY" => Some(Self::Inquiry),
                 "METHOD_CHECK_JOBS" => Some(Self::CheckJobs),
                 "METHOD_IMPORTS" => Some(Self::Imports),
+                "METHOD_TASKS" => Some(Self::Tasks),
                 _ => None,
             }
         }
@@ -5713,7 +5845,7 @@ pub struct OperatorRequest {
     pub id: ::prost::alloc::string::String,
     #[prost(
         oneof = "operator_request::Request",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 21, 13, 22, 23, 24, 25, 26, 27, 28, 29, 40"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 21, 13, 22, 23, 24, 25, 26, 27, 28, 29, 42, 40"
     )]
     pub request: ::core::option::Option<operator_request::Request>,
 }
@@ -5773,6 +5905,8 @@ pub mod operator_request {
         Etcd(super::EtcdCall),
         #[prost(message, tag = "29")]
         Place(super::PlaceRequest),
+        #[prost(message, tag = "42")]
+        ForgetTask(super::ForgetTaskRequest),
         #[prost(message, tag = "40")]
         Recover(super::RecoverRequest),
     }

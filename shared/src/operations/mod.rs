@@ -245,6 +245,10 @@ declare! { $ |r, n|
         roles: OPERATORS, by_queue: false, queues: Queues::All,
         groups: all(n), audit: Audit::Quiet(r.clone()),
     }
+    forget_task: ForgetTask(ForgetTaskRequest) -> ForgetTaskReply {
+        roles: OPERATORS, by_queue: true, queues: Queues::Named(&r.queue),
+        groups: all(n), audit: Audit::ForgetTask(r.clone()),
+    }
     change_job: ChangeJob(ChangeJobRequest) -> ChangeJobReply {
         roles: OPERATORS, by_queue: true, queues: Queues::OfJob(r.id),
         groups: jobs([r.id], n), audit: Audit::ChangeJob(r.clone()),

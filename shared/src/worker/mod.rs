@@ -27,9 +27,11 @@ mod handlers;
 mod job;
 mod lease;
 mod outcome;
+mod registrations;
 mod settle;
 mod slots;
 mod suspects;
+mod task;
 
 use std::{
     collections::BTreeMap,
@@ -52,6 +54,7 @@ use tracing::{debug, warn};
 use self::{
     backoff::Backoff,
     lease::{GRACE, Lease, Leases, Renewal},
+    registrations::{REGISTER_EVERY, Registrations},
     settle::settle,
     slots::{Slot, Slots},
     suspects::Suspects,
@@ -60,6 +63,7 @@ use crate::{
     client::{CLAIM_WAIT_MAX as AWAIT_MAX, Client, ClientError},
     cluster::Timing,
     groups::GroupSet,
+    ids::GroupId,
     wire,
 };
 
@@ -68,6 +72,7 @@ pub use self::{
     job::Job,
     lease::Stop,
     outcome::{JobError, Outcome},
+    task::Task,
 };
 
 /// Maximum time that one claim waits for jobs.
@@ -79,8 +84,8 @@ const CLAIM_PAUSE: Duration = Duration::from_millis(100);
 /// How long a stopping worker may take to settle its jobs after their programs have exited.
 const SETTLE_AT_STOP_MAX: Duration = Duration::from_secs(2);
 
-/// How often a worker renews its registration.
-const REGISTER_EVERY: Duration = Duration::from_secs(30);
+/// How long a handler that does its own cleanup may go on after its timeout.
+const CLEANUP_AFTER_TIMEOUT_MAX: Duration = Duration::from_secs(5);
 
 /// The timeout for telling the cluster that the worker is stopping.
 const LAST_REGISTRATION_TIMEOUT: Duration = Duration::from_secs(1);
@@ -88,7 +93,7 @@ const LAST_REGISTRATION_TIMEOUT: Duration = Duration::from_secs(1);
 /// The settings of a worker.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// The queues to take jobs from. Empty means all queues.
+    /// The queues to take jobs from. Empty means all queues, but each task only from the queue that it declares.
     pub queues: Vec<String>,
     /// Whether to serve the queues in turn, so that a backlog in one queue does not delay the others.
     pub round_robin: bool,
@@ -156,6 +161,8 @@ pub struct Worker {
     /// See [`Worker::in_slow_motion`].
     slow_motion_groups: Option<usize>,
     suspects: Suspects,
+    tasks: BTreeMap<String, wire::Task>,
+    registrations: Registrations,
 }
 
 impl Worker {
@@ -169,6 +176,8 @@ impl Worker {
             settle_at_stop_max: SETTLE_AT_STOP_MAX,
             slow_motion_groups: None,
             suspects: Suspects::default(),
+            tasks: BTreeMap::new(),
+            registrations: Registrations::default(),
         }
     }
 
@@ -196,6 +205,17 @@ impl Worker {
     {
         self.handlers.send_modify(|handlers| handlers.add(name, handler));
         self
+    }
+
+    /// Adds a handler like [`Worker::handle`], and declares it to the cluster as a task. If a job's arguments do not
+    /// fit, the handler returns [`JobError::Misfit`].
+    #[must_use]
+    pub fn task<F>(mut self, task: Task, handler: impl Fn(Job) -> F + Send + Sync + 'static) -> Worker
+    where
+        F: Future<Output = Outcome> + Send + 'static,
+    {
+        self.tasks.insert(task.name.clone(), task.declared);
+        self.handle(&task.name, handler)
     }
 
     /// Uses these handlers and follows changes to them. A running job keeps the handler that it started with.
@@ -253,7 +273,7 @@ impl Worker {
         }
         let work = async {
             let (stop, stopping) = watch::channel(false);
-            let claim_loops = Vec::from_iter(groups.iter().map(|_| ClaimLoop::new(stopping.clone())));
+            let claim_loops = Vec::from_iter(groups.iter().map(|group| ClaimLoop::new(group, stopping.clone())));
             let mut served = FuturesUnordered::new();
             for (((client, leases), jobs), claim_loop) in leases.iter().zip(&mut jobs).zip(&claim_loops) {
                 served.push(self.serve_group(client, (&slots, leases, jobs), claim_loop));
@@ -323,8 +343,10 @@ impl Worker {
             let mut backoff = Backoff::new("registering");
             loop {
                 let mut handlers = self.handlers.subscribe();
+                let sent = Instant::now();
                 match self.register(self.client.group_client(group), false).await {
                     Ok(()) => {
+                        self.registrations.record(group, sent);
                         backoff.succeeded();
                         let _ = timeout(REGISTER_EVERY, handlers.changed()).await;
                     }
@@ -359,7 +381,9 @@ impl Worker {
         let labels = self.options.labels.clone().into_iter().map(|(name, capacity)| wire::Label { name, capacity });
         let worker = self.name.clone();
         let handlers = self.handlers.borrow().names();
-        let request = wire::RegisterRequest { worker, handlers, labels: labels.collect(), stopping, session: None };
+        let tasks = if stopping { Vec::new() } else { self.tasks.values().cloned().collect() };
+        let request =
+            wire::RegisterRequest { worker, handlers, labels: labels.collect(), tasks, stopping, session: None };
         client.call(request, if stopping { LAST_REGISTRATION_TIMEOUT } else { REGISTER_EVERY / 3 }).await.map(drop)
     }
 
@@ -407,6 +431,9 @@ impl Worker {
                 }
                 if awaits_jobs && let Some(index) = empty_at {
                     self.await_jobs(client, index, &mut backoff).await;
+                }
+                if self.options.registers && !self.tasks.is_empty() {
+                    self.registrations.wait_until_fresh(claim_loop.group).await;
                 }
                 slots.take().await
             };
@@ -483,6 +510,8 @@ impl Worker {
             wait_ms: (CLAIM_WAIT_MAX.as_millis() as u64).min(self.options.lease_ms / 3),
             session: None,
             round_robin: self.options.round_robin,
+            as_declared: false,
+            reports_timeouts: true,
         }
     }
 
@@ -516,7 +545,9 @@ impl Worker {
                 let is_stopping = *claim_loop.stopping.borrow();
                 match job.lease().stop_reason().or(is_stopping.then_some(Stop::Shutdown)) {
                     Some(stop) => Err(JobError::Stopped(stop)),
-                    None => handler?(job.clone()).await.map_err(|error| fail_if_single_attempt(&job, error)),
+                    None => within_timeout(&job, handler?(job.clone()))
+                        .await
+                        .map_err(|error| fail_if_single_attempt(&job, error)),
                 }
             });
             let outcome = tokio::select! {
@@ -543,13 +574,14 @@ impl Worker {
 /// The shutdown state of one group's claim loop.
 #[derive(Clone)]
 struct ClaimLoop {
+    group: GroupId,
     stopping: watch::Receiver<bool>,
     has_ended: watch::Sender<bool>,
 }
 
 impl ClaimLoop {
-    fn new(stopping: watch::Receiver<bool>) -> ClaimLoop {
-        ClaimLoop { stopping, has_ended: watch::Sender::new(false) }
+    fn new(group: GroupId, stopping: watch::Receiver<bool>) -> ClaimLoop {
+        ClaimLoop { group, stopping, has_ended: watch::Sender::new(false) }
     }
 
     /// During a shutdown, waits for the last claim to end. That claim could otherwise pick up a job that we have
@@ -559,6 +591,15 @@ impl ClaimLoop {
             drop(self.has_ended.subscribe().wait_for(|has_ended| *has_ended).await);
         }
     }
+}
+
+/// Drops a handler that has ignored its timeout. The cluster leaves the timeout to us, so the job would run for ever.
+async fn within_timeout(job: &Job, work: impl Future<Output = Outcome>) -> Outcome {
+    if job.timeout_ms == 0 {
+        return work.await;
+    }
+    let limit = Duration::from_millis(job.timeout_ms);
+    timeout(limit + CLEANUP_AFTER_TIMEOUT_MAX, work).await.unwrap_or(Err(JobError::TimedOut(limit)))
 }
 
 /// Turns a shutdown into a failure for a started job with only one attempt. A release would let the job start again.

@@ -20,6 +20,9 @@ pub enum JobError {
     Discard(String),
     /// The job runs again after this time, and the attempt does not count.
     Snooze(Duration),
+    /// The job's arguments do not fit this handler, so it has done nothing. The job waits for a newer worker without
+    /// using an attempt, and is discarded with this reason after an hour.
+    Misfit(String),
     /// The attempt exceeded this timeout.
     TimedOut(Duration),
     /// The worker had to stop the job.

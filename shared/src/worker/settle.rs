@@ -21,6 +21,7 @@ use super::{
 };
 use crate::{
     client::{Client, ClientError, only_outcome},
+    tasks::MISFIT_DELAY_MS,
     wire,
 };
 
@@ -31,6 +32,7 @@ enum Report {
     Release {
         delay_ms: u64,
     },
+    Misfit(String),
 }
 
 /// Acks, fails or releases a job using its lease token. Does nothing if the lease was lost.
@@ -52,6 +54,10 @@ pub(super) async fn settle(client: &Client, job: &wire::ClaimedJob, outcome: Out
         }
         Err(JobError::Discard(error)) => Report::Fail(wire::Failure { non_retryable: true, ..failure(error) }),
         Err(JobError::Snooze(delay)) => Report::Release { delay_ms: ms(delay) },
+        Err(JobError::Misfit(why)) => {
+            warn!(job = job.id, handler = job.handler, "given back, because its arguments do not fit");
+            Report::Misfit(if why.is_empty() { "its arguments do not fit".into() } else { why })
+        }
         Err(JobError::TimedOut(limit)) => Report::Fail(failure(format!("timed out after {} ms", limit.as_millis()))),
         // The cluster already knows about the cancellation, and records this failure as a cancelled job.
         Err(JobError::Stopped(Stop::Cancelled)) => {
@@ -84,6 +90,15 @@ pub(super) async fn settle(client: &Client, job: &wire::ClaimedJob, outcome: Out
             Report::Ack(ack) => client.ack_all(vec![ack.clone()], left).await.and_then(only_outcome),
             Report::Fail(failure) => client.fail(failure.clone(), left).await,
             Report::Release { delay_ms } => client.release(lease, *delay_ms, left).await,
+            Report::Misfit(why) => {
+                let request = wire::ReleaseRequest {
+                    leases: vec![lease],
+                    delay_ms: MISFIT_DELAY_MS,
+                    misfit: why.clone(),
+                    session: None,
+                };
+                client.call(request, left).await.and_then(|reply| only_outcome(reply.settled))
+            }
         };
         match answer {
             Ok(settled) if settled.refused.is_empty() => {

@@ -121,6 +121,8 @@ subjects! {
     SumOfPayloads: "sum of payloads", Some("payload");
     SumOfResults: "sum of results", None;
     SumOfSteps: "sum of steps", Some("step.value");
+    SumOfTasks: "sum of tasks", Some("tasks");
+    Task: "task", Some("tasks");
     TimeZone: "time zone", Some("time_zone");
     UniqueKey: "unique key", Some("unique.key");
     Weight: "weight", Some("weight");

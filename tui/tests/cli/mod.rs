@@ -248,11 +248,9 @@ async fn a_submit_sends_its_options_and_prints_the_id() {
     let json = r#"{"id":18,"state":"available","index":42}"#;
     assert_eq!(call_at(&fake, &[&all[..], &more].concat()).await, ok(json));
     let sent = fake.script.lock().unwrap().submitted.clone();
-    assert_eq!(
-        (sent[0].handler.as_str(), sent[0].queue.as_str(), &sent[0].payload[..]),
-        ("echo", "default", &b"-7"[..])
-    );
-    assert_eq!((sent[0].priority, sent[0].max_attempts, sent[0].retry_delay_ms), (Some(5), Some(25), None));
+    assert_eq!((sent[0].handler.as_str(), sent[0].queue.as_str(), &sent[0].payload[..]), ("echo", "", &b"-7"[..]));
+    // The node fills in what is left out, from the task's declaration or from the defaults.
+    assert_eq!((sent[0].priority, sent[0].max_attempts, sent[0].retry_delay_ms), (None, None, None));
     assert_eq!((sent[1].queue.as_str(), sent[1].priority, sent[1].delay_ms), ("q", Some(0), 5000));
     assert_eq!(
         (sent[1].max_attempts, sent[1].retry_delay_ms, sent[1].timeout_ms),

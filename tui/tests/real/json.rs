@@ -128,9 +128,17 @@ async fn the_documented_fields_are_those_that_are_printed() {
     for line in ["event ready", "limit slow --running 5 --rate 9/1m", "limits"] {
         run(line);
     }
-    let worker = RegisterRequest { worker: "w".into(), handlers: vec!["h".into()], ..Default::default() };
+    let task = raftdeck_shared::wire::Task {
+        job: Some(raftdeck_shared::wire::NewJob { handler: "h".into(), max_attempts: Some(2), ..Default::default() }),
+        arguments: vec![raftdeck_shared::wire::Argument { name: "to".into(), ..Default::default() }],
+        ..Default::default()
+    };
+    let worker =
+        RegisterRequest { worker: "w".into(), handlers: vec!["h".into()], tasks: vec![task], ..Default::default() };
     cluster.client(None).call(worker, super::TIMEOUT).await.unwrap();
-    for line in ["workers", "quiet w", "submit h", "suspend 5", "unsuspend 5", "terminate 5"] {
+    for line in
+        ["workers", "tasks", "forget h default", "quiet w", "submit h", "suspend 5", "unsuspend 5", "terminate 5"]
+    {
         run(line);
     }
     let keyed = "submit later --queue keyed --batch b --key k --needs gpu --unique u";

@@ -52,6 +52,7 @@ const WALK: &[(Part, &[Step])] = &[
             Either("quiet nobody"),
         ],
     ),
+    (Part::Rows("tasks", &["name", "queue"]), &[Either("forget idle default"), Either("forget nothing default")]),
     (
         Part::Rows("jobs", &["id", "state", "run_at_ms"]),
         &[
@@ -275,7 +276,9 @@ struct Walk {
 impl Walk {
     async fn start(options: &str) -> Walk {
         let cluster = Cluster::with_options(&format!("--tls --enable-faults {options}"));
-        let worker = RegisterRequest { worker: "w".into(), handlers: vec!["idle".into()], ..Default::default() };
+        let job = Some(raftdeck_shared::wire::NewJob { handler: "idle".into(), ..Default::default() });
+        let tasks = vec![raftdeck_shared::wire::Task { job, ..Default::default() }];
+        let worker = RegisterRequest { worker: "w".into(), handlers: vec!["idle".into()], tasks, ..Default::default() };
         cluster.client(None).call(worker, TIMEOUT).await.unwrap();
         let keys =
             Keys::new(&cluster.credentials(), cluster.file.nodes.iter().map(|node| node.api.to_string())).unwrap();

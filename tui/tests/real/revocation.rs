@@ -68,6 +68,7 @@ const OF_ANY_QUEUE: &[&str] = &[
     "Jobs.Register",
     "Jobs.Limits",
     "Jobs.Imports",
+    "Jobs.Tasks",
     "BulkActions.RetryDependents",
     "BulkActions.CountDependents",
     "Watch.Watch",

@@ -43,14 +43,16 @@ pub async fn open_session<H: Host>(host: &H, caller: &H::Caller, session: Sessio
 }
 
 /// Executes a validated operation in the groups that it affects. `turn` is a round-robin position that selects a
-/// partition. It must be the same for every attempt of a session call.
+/// partition. It must be the same for every attempt of a session call. `filled` is the request with the options of its
+/// tasks, which decide the groups. Each group gets the jobs as they were sent.
 pub async fn execute<H: Host>(
     host: &H,
     caller: &H::Caller,
     request: Request,
+    filled: &Request,
     turn: usize,
 ) -> Result<Outcome, PeerError> {
-    let scope = Scope::of(&request, host.group_count());
+    let scope = Scope::of(filled, host.group_count());
     let only_group = match &scope {
         Ok(Scope::Any(groups)) => groups.in_turn(turn).next(),
         Ok(Scope::Each(groups) | Scope::Split(groups)) => groups.only(),
@@ -59,7 +61,7 @@ pub async fn execute<H: Host>(
     match only_group {
         Some(group) => host.send(group, caller, request).await,
         // Box this large future, or every call would have to allocate and copy it.
-        None => Box::pin(FanOut { host, caller }.execute_in_several(scope, request, turn)).await,
+        None => Box::pin(FanOut { host, caller }.execute_in_several(scope, request, filled, turn)).await,
     }
 }
 
@@ -77,11 +79,14 @@ impl<H: Host> FanOut<'_, H> {
         &self,
         scope: Result<Scope, String>,
         request: Request,
+        filled: &Request,
         turn: usize,
     ) -> Result<Outcome, PeerError> {
         let groups = scope.map(|(Scope::Any(groups) | Scope::Each(groups) | Scope::Split(groups))| groups);
         match (groups, request) {
-            (Err(_), Request::SubmitBulk(bulk)) => self.submit_parts(bulk, turn).await,
+            (Err(_), Request::SubmitBulk(bulk)) if let Request::SubmitBulk(filled) = filled => {
+                self.submit_parts(bulk, &filled.jobs, turn).await
+            }
             (Err(why), _) => Err(PeerError::invalid(why)),
             (Ok(groups), Request::Claim(claim)) => {
                 claims::claim(self.host, self.caller, groups, claim, turn).await.map(Outcome::Claim)
@@ -196,13 +201,18 @@ impl<H: Host> FanOut<'_, H> {
     }
 
     /// Submits a batch whose jobs belong to several groups. No group gets its part until all have agreed to theirs.
-    async fn submit_parts(&self, bulk: wire::SubmitBulkRequest, turn: usize) -> Result<Outcome, PeerError> {
+    async fn submit_parts(
+        &self,
+        bulk: wire::SubmitBulkRequest,
+        filled: &[wire::NewJob],
+        turn: usize,
+    ) -> Result<Outcome, PeerError> {
         let group_of = |job| {
             Ok(GroupSet::of_new_job(job, self.host.group_count())?.in_turn(turn).next().expect("a job has a group"))
         };
         // Work out which group each job goes to.
         let job_groups: Vec<GroupId> =
-            bulk.jobs.iter().map(group_of).collect::<Result<_, String>>().map_err(PeerError::invalid)?;
+            filled.iter().map(group_of).collect::<Result<_, String>>().map_err(PeerError::invalid)?;
         let groups = GroupSet::from_iter(job_groups.iter().copied());
         let part = |group| {
             let jobs = bulk

@@ -82,6 +82,8 @@ pub enum Obstacle {
     QuietWorker(Name),
     /// This worker has the handler, but serves other queues.
     OtherQueues(Name),
+    /// The workers take this task from the queue that they declare for it, which is another.
+    OtherQueueOfTask(Name),
     /// All workers are busy. `with` is set if they keep starting the jobs of another queue.
     BusyWorkers {
         with: Option<Name>,
@@ -112,6 +114,11 @@ impl fmt::Display for Obstacle {
             }
             Obstacle::QuietWorker(worker) => write!(f, "no worker takes jobs: {worker} was set quiet"),
             Obstacle::OtherQueues(worker) => write!(f, "no worker for this queue; {worker} serves others"),
+            Obstacle::OtherQueueOfTask(task) => write!(
+                f,
+                "no worker for this queue: the task {task} is declared for another; \
+                 submit it there, or name both in a worker's queues"
+            ),
             Obstacle::BusyWorkers { with: None } => write!(f, "all workers are busy"),
             Obstacle::BusyWorkers { with: Some(queue) } => write!(f, "all workers are busy with queue {queue}"),
         }
@@ -133,6 +140,9 @@ impl Inspection<'_> {
     pub fn wait_reason(&self, job: &Job) -> Option<String> {
         Some(match job.state {
             JobState::Running | JobState::Completed | JobState::Cancelled | JobState::Discarded => return None,
+            JobState::Scheduled if job.options.misfit_wait_ms() > Millis::ZERO && job.attempt == 0 => {
+                "its arguments do not fit the workers that got it, so it waits for a newer one".to_owned()
+            }
             JobState::Scheduled if job.history.last().is_some_and(|event| event.what == HistoryKind::Snoozed) => {
                 "a worker has postponed it; its log may say why".to_owned()
             }
@@ -188,7 +198,11 @@ impl Inspection<'_> {
         // and a matching job that is running shows that there is a worker.
         match self.worker_obstacle(requirements, last_start.map(|start| start.worker.as_str())) {
             Obstacle::OtherQueues(_) if !is_stalled => Obstacle::BusyWorkers { with: None },
-            Obstacle::NoWorker { .. } | Obstacle::OtherQueues(_) | Obstacle::Unavailable(_)
+            Obstacle::OtherQueueOfTask(_) if started_recently => Obstacle::BusyWorkers { with: None },
+            Obstacle::NoWorker { .. }
+            | Obstacle::OtherQueues(_)
+            | Obstacle::OtherQueueOfTask(_)
+            | Obstacle::Unavailable(_)
                 if self.has_running_job(requirements) =>
             {
                 Obstacle::BusyWorkers { with: None }
@@ -253,6 +267,15 @@ impl Inspection<'_> {
         })
     }
 
+    /// Returns whether a worker has declared the task for another queue, and has not named this queue either. We only
+    /// know the latter from the jobs that it has started.
+    fn takes_task_elsewhere(&self, worker: &str, Requirements { queue, handler, .. }: Requirements<'_>) -> bool {
+        let has_started_here = self.jobs.activity(queue, handler).is_some_and(|activity| activity.last_start.is_some());
+        let is_declared_here = self.jobs.tasks_named(handler).any(|task| task.queue == queue);
+        let is_elsewhere = self.jobs.queue_of_task(worker, handler).is_some_and(|own| own != queue);
+        is_elsewhere && (is_declared_here || !has_started_here)
+    }
+
     /// Explains why no worker has claimed the jobs. An idle worker would have, so each worker that could run them must
     /// be busy, gone, or serving other queues.
     fn worker_obstacle(&self, requirements: Requirements<'_>, last_worker: Option<&str>) -> Obstacle {
@@ -278,9 +301,12 @@ impl Inspection<'_> {
         let mut absent: Option<(&str, Presence)> = None;
         let mut quiet = None;
         let mut elsewhere = None;
+        let mut is_declared_elsewhere = false;
         // Classify each worker as set quiet, serving other queues, busy or absent. A busy worker normally settles it.
         for name in unregistered.into_iter().chain(registered.map(|(name, ..)| name)) {
-            if self.jobs.is_worker_quiet(name) {
+            if self.takes_task_elsewhere(name, requirements) {
+                is_declared_elsewhere = true;
+            } else if self.jobs.is_worker_quiet(name) {
                 quiet.get_or_insert(name);
             } else if labels.is_empty()
                 && !is_executor(name)
@@ -305,6 +331,10 @@ impl Inspection<'_> {
         }
         if let Some(name) = elsewhere {
             return Obstacle::OtherQueues(name.into());
+        }
+        let is_declared_here = self.jobs.tasks_named(handler).any(|task| task.queue == requirements.queue);
+        if is_declared_elsewhere && absent.is_none() && !is_declared_here {
+            return Obstacle::OtherQueueOfTask(handler.into());
         }
         if let Some(why) = unavailable {
             return Obstacle::Unavailable(why.clone());

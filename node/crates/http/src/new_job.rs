@@ -17,7 +17,7 @@ pub(crate) struct NewJob {
     #[schemars(example = &"echo")]
     #[schemars(regex(pattern = NAME))]
     handler: String,
-    /// The queue of the job. Defaults to `default`.
+    /// The queue of the job. Defaults to that of its task, or else to `default`. A task may declare the other options too.
     #[schemars(regex(pattern = QUEUE))]
     queue: Option<String>,
     /// The input of the handler, at most 1 MiB.
@@ -149,7 +149,20 @@ impl NewJob {
             period_ms: period_ms.unwrap_or(0),
             if_exists: if_exists.unwrap_or_default(),
         };
+        let is_empty = |list: &Option<Vec<String>>| list.as_ref().is_some_and(Vec::is_empty);
+        let empty_on_purpose = [
+            ("delay_ms", self.delay_ms == Some(0)),
+            ("after", self.after.as_ref().is_some_and(Vec::is_empty)),
+            ("events", is_empty(&self.events)),
+            ("needs", is_empty(&self.needs)),
+            ("key", self.key.as_deref() == Some("")),
+            ("batch", self.batch.as_deref() == Some("")),
+            ("suspended", self.suspended == Some(false)),
+        ];
+        let unset = empty_on_purpose.into_iter().filter(|(_, is_empty)| *is_empty).map(|(name, _)| name.to_owned());
         Ok(wire::NewJob {
+            unset: unset.collect(),
+            is_task: false,
             handler: self.handler,
             queue: self.queue.unwrap_or_default(),
             payload: bytes("payload", self.payload, self.payload_base64)?,

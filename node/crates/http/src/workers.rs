@@ -4,16 +4,19 @@ use std::collections::BTreeMap;
 
 use raftdeck_shared::{
     cluster::BUILT_IN_HANDLERS,
+    tasks::MISFIT_DELAY_MS,
     wire::{self, lease_renewal::Outcome},
 };
 use raftdeck_types::limits;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
 
 use crate::{
     call::{HttpCall, Idempotency},
     error::Error,
     jobs::Changed,
+    new_job::NewJob,
     openapi::NAME,
     progress::Step,
     route::{Output, Route},
@@ -27,7 +30,7 @@ pub(crate) fn routes() -> Vec<Route> {
         Route::new(
             "PUT /v1/workers/{name}",
             "Register",
-            "Register a worker with its handlers; repeat this every 30 s",
+            "Register a worker with its handlers and tasks; repeat this every 30 s",
             register,
         ),
         Route::new("POST /v1/claims", "Claim", "Lease jobs, and wait for them if there are none", claim),
@@ -44,11 +47,48 @@ struct Worker {
     /// The handlers that the worker runs. Once registered, they accept jobs.
     #[schemars(length(max = limits::NAMES_MAX))]
     handlers: Vec<String>,
+    /// Declares some of the handlers as tasks. Their jobs get the options that a submit leaves out.
+    #[schemars(length(max = limits::NAMES_MAX))]
+    tasks: Option<Vec<Task>>,
     /// The worker's labels, each with a concurrency limit for the jobs that need it; 0 means no limit.
     #[schemars(extend("maxProperties" = limits::LABELS_MAX))]
     labels: Option<BTreeMap<String, u32>>,
     /// Set this when the worker ends on purpose. It gets no more jobs, and is not reported as lost.
     stopping: Option<bool>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct Task {
+    /// The handler, its queue and its options, as in a submit.
+    job: NewJob,
+    /// The fields of a job's payload. The cluster shows them, but does not check them.
+    arguments: Option<Vec<Argument>>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct Argument {
+    name: String,
+    /// The type, in the worker's language.
+    r#type: Option<String>,
+    /// Whether a job may leave the argument out. It may if there is a default.
+    optional: Option<bool>,
+    #[schemars(with = "Option<serde_json::Value>")]
+    default: Option<Box<RawValue>>,
+}
+
+impl Task {
+    fn into_wire(self) -> Result<wire::Task, Error> {
+        let argument = |Argument { name, r#type, optional, default }| wire::Argument {
+            name,
+            r#type: r#type.unwrap_or_default(),
+            optional: optional.unwrap_or(default.is_some()),
+            default: default.map(|json| json.get().to_owned()).unwrap_or_default(),
+        };
+        let arguments = self.arguments.into_iter().flatten().map(argument).collect();
+        Ok(wire::Task { job: Some(self.job.into_wire(None)?), arguments, ..Default::default() })
+    }
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -59,7 +99,7 @@ struct Registered {
 
 impl Output for Registered {}
 
-async fn register(call: HttpCall, Worker { handlers, labels, stopping }: Worker) -> Result<Registered, Error> {
+async fn register(call: HttpCall, Worker { handlers, tasks, labels, stopping }: Worker) -> Result<Registered, Error> {
     // The node accepts the full set from an executor, but no executor uses HTTP.
     if let Some(name) = handlers.iter().find(|name| BUILT_IN_HANDLERS.contains(&name.as_str())) {
         let why = format!("{name:?} is built in, so the nodes would take its jobs; choose another name");
@@ -70,6 +110,7 @@ async fn register(call: HttpCall, Worker { handlers, labels, stopping }: Worker)
         worker: call.path_parameter.clone(),
         handlers,
         labels,
+        tasks: tasks.into_iter().flatten().map(Task::into_wire).collect::<Result<_, _>>()?,
         stopping: stopping.unwrap_or(false),
         session: None,
     };
@@ -85,7 +126,7 @@ struct Claim {
     /// The handlers that the worker can run; `["*"]` means every handler in `queues`.
     #[schemars(length(min = 1, max = limits::NAMES_MAX))]
     handlers: Vec<String>,
-    /// The queues to claim from. Defaults to all.
+    /// The queues to claim from. Defaults to all, but each of the worker's tasks only from the queue that it declares.
     #[schemars(length(max = limits::NAMES_MAX))]
     queues: Option<Vec<String>>,
     /// The maximum number of jobs to claim. Defaults to 1.
@@ -98,6 +139,8 @@ struct Claim {
     wait_ms: Option<u64>,
     /// Take one job of each queue in turn, instead of the most urgent ones of all.
     round_robin: Option<bool>,
+    /// The worker stops an attempt at its timeout, and then fails it. The job keeps its lease and its key until then.
+    reports_timeouts: Option<bool>,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -124,7 +167,7 @@ struct ClaimedJob {
     max_attempts: u32,
     /// Send a heartbeat well before this time has passed.
     lease_ms: u64,
-    /// The attempt ends after this time, even with heartbeats.
+    /// The attempt ends after this time, even with heartbeats, unless the claim has `reports_timeouts`.
     timeout_ms: Option<u64>,
     schedule: Option<String>,
     /// The scheduled time of this run, if a schedule created the job.
@@ -185,6 +228,8 @@ async fn claim(call: HttpCall, claim: Claim) -> Result<Claimed, Error> {
         wait_ms: claim.wait_ms.unwrap_or(0),
         session: None,
         round_robin: claim.round_robin.unwrap_or(false),
+        as_declared: false,
+        reports_timeouts: claim.reports_timeouts.unwrap_or(false),
     };
     // Resending is safe. Any jobs that a lost attempt has leased become available again when their leases expire, just
     // as if the worker had resent the claim.
@@ -277,13 +322,17 @@ struct Release {
     /// The minimum delay before the job runs again.
     #[schemars(range(max = limits::RETRY_MS_MAX.0))]
     delay_ms: Option<u64>,
+    /// Why the job's arguments do not fit this worker. The cluster then chooses the delay, and discards the job with
+    /// this reason once such delays add up to an hour.
+    misfit: Option<Message>,
 }
 
-async fn release(call: HttpCall, Release { token, delay_ms }: Release) -> Result<Changed, Error> {
+async fn release(call: HttpCall, Release { token, delay_ms, misfit }: Release) -> Result<Changed, Error> {
     let job = call.id()?;
     let request = wire::ReleaseRequest {
         leases: vec![wire::LeaseRef { job, token }],
-        delay_ms: delay_ms.unwrap_or(0),
+        delay_ms: delay_ms.unwrap_or(if misfit.is_some() { MISFIT_DELAY_MS } else { 0 }),
+        misfit: misfit.map(|Message(why)| why).unwrap_or_default(),
         session: None,
     };
     settled(job, call.execute(request, Idempotency::NotIdempotent).await?)

@@ -24,7 +24,7 @@ use crate::{
     },
     ops::*,
     schedule::Extras,
-    state::{batch_runs::FailedRun, imports::ImportStep, lease::Lease},
+    state::{batch_runs::FailedRun, imports::ImportStep, lease::Lease, tasks::Task},
 };
 
 type NewJobs<'a> = Cow<'a, [(NewJob, Vec<JobOption>)]>;
@@ -73,6 +73,7 @@ pub enum Logged<'a> {
     Free(Cow<'a, Free>),
     Extended(Box<Logged<'a>>, Vec<Field<'a>>),
     RunSchedule(Cow<'a, RunSchedule>),
+    ForgetTask(Cow<'a, ForgetTask>),
 }
 
 /// A field that was added to an operation after its release. Variants are encoded by position.
@@ -87,6 +88,9 @@ pub enum Field<'a> {
     LacksResult(usize),
     PurgedRuns(Cow<'a, [FailedRun]>),
     Import(Cow<'a, ImportStep>),
+    Tasks(Cow<'a, [Task]>),
+    ClaimTerms(ClaimTerms),
+    Misfit(Cow<'a, str>),
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -108,6 +112,19 @@ impl<'a> Field<'a> {
                 lacking.map(|(position, _)| Field::LacksResult(position)).collect()
             }
             _ => Vec::new(),
+        }
+    }
+
+    /// Returns the fields that the leader adds to an operation, or may leave out of it. A session does not compare them.
+    fn chosen_by_leader(op: &'a Op) -> Option<Field<'a>> {
+        match op {
+            Op::Submit(Submit { read: Some(read), .. }) if !read.purged_runs.is_empty() => {
+                Some(Field::PurgedRuns(Borrowed(&read.purged_runs)))
+            }
+            Op::Register(register) if !register.tasks.is_empty() => Some(Field::Tasks(Borrowed(&register.tasks))),
+            Op::Claim(claim) if claim.terms != ClaimTerms::default() => Some(Field::ClaimTerms(claim.terms)),
+            Op::Release(Release { misfit: Some(misfit), .. }) => Some(Field::Misfit(Borrowed(misfit))),
+            _ => None,
         }
     }
 
@@ -143,6 +160,18 @@ impl<'a> Field<'a> {
                 let Op::Submit(submit) = op else { return Err(MisplacedField) };
                 submit.import = Some(Box::new(step.into_owned()));
             }
+            Field::Tasks(tasks) => {
+                let Op::Register(register) = op else { return Err(MisplacedField) };
+                register.tasks = tasks.into_owned();
+            }
+            Field::ClaimTerms(terms) => {
+                let Op::Claim(claim) = op else { return Err(MisplacedField) };
+                claim.terms = terms;
+            }
+            Field::Misfit(misfit) => {
+                let Op::Release(release) = op else { return Err(MisplacedField) };
+                release.misfit = Some(misfit.into_owned());
+            }
         }
         Ok(())
     }
@@ -151,12 +180,8 @@ impl<'a> Field<'a> {
 impl<'a> Logged<'a> {
     /// Returns the log form of an operation. The user is only logged if the operation has new jobs to charge to them.
     pub fn of(op: &'a Op, user: Option<&'a str>) -> Logged<'a> {
-        let mut logged = Logged::without_new_fields(op).with_compressed_payloads().with_new_fields(op);
-        if let Op::Submit(Submit { read: Some(read), .. }) = op
-            && !read.purged_runs.is_empty()
-        {
-            logged = logged.extended(vec![Field::PurgedRuns(Borrowed(&read.purged_runs))]);
-        }
+        let logged = Logged::without_new_fields(op).with_compressed_payloads().with_new_fields(op);
+        let logged = logged.extended(Vec::from_iter(Field::chosen_by_leader(op)));
         match user {
             Some(user) if op.new_jobs().next().is_some() => Logged::Owned(user.into(), Box::new(logged)),
             _ => logged,
@@ -215,7 +240,7 @@ impl<'a> Logged<'a> {
     /// Picks the oldest variant that can represent the operation, ignoring its added fields (see [`Field`]).
     fn without_new_fields(op: &'a Op) -> Logged<'a> {
         match op {
-            Op::Submit(submit @ Submit { jobs, read, import: _ }) => match read {
+            Op::Submit(submit @ Submit { jobs, read, import: _, declared_through: _ }) => match read {
                 Some(read) => Logged::SubmitChecked(Borrowed(jobs), Borrowed(read)),
                 None if submit.options().next().is_some() => Logged::SubmitWith(Borrowed(jobs)),
                 None => Logged::Submit(PlainJobs(Borrowed(jobs))),
@@ -231,8 +256,8 @@ impl<'a> Logged<'a> {
                 (Some(record), None) => Logged::Requeue(Borrowed(record)),
                 (Some(record), Some(resume)) => Logged::Resume(Borrowed(record), Borrowed(resume)),
             },
-            Op::Release(Release { leases, delay_ms: Millis::ZERO }) => Logged::Release(Borrowed(leases)),
-            Op::Release(Release { leases, delay_ms }) => Logged::Snooze(Borrowed(leases), *delay_ms),
+            Op::Release(Release { leases, delay_ms: Millis::ZERO, misfit: _ }) => Logged::Release(Borrowed(leases)),
+            Op::Release(Release { leases, delay_ms, misfit: _ }) => Logged::Snooze(Borrowed(leases), *delay_ms),
             Op::SetSchedule(set) if set.schedule.extras.is_empty() => Logged::SetSchedule(Borrowed(set)),
             Op::SetSchedule(set) => Logged::SetScheduleWith(Borrowed(set), Borrowed(&set.schedule.extras)),
             Op::Trim(Trim { before_ms, expiries: _ }) => Logged::Trim(*before_ms),
@@ -251,6 +276,7 @@ impl<'a> Logged<'a> {
             Op::Report(request) => Logged::Report(Borrowed(request)),
             Op::Register(request) => Logged::Register(Borrowed(request)),
             Op::Quiet(request) => Logged::Quiet(Borrowed(request)),
+            Op::ForgetTask(request) => Logged::ForgetTask(Borrowed(request)),
             Op::Deliver(request) => Logged::Deliver(Borrowed(request)),
             Op::Delivered(request) => Logged::Delivered(Borrowed(request)),
             Op::Relay(request) => Logged::Relay(Borrowed(request)),
@@ -285,8 +311,10 @@ impl<'a> Logged<'a> {
             Logged::Resume(record, resume) => {
                 Op::Retry(Retry { resume: Some(resume.into_owned()), ..record.into_owned().into() })
             }
-            Logged::Release(leases) => Op::Release(Release { leases: leases.into(), delay_ms: Millis::ZERO }),
-            Logged::Snooze(leases, delay_ms) => Op::Release(Release { leases: leases.into(), delay_ms }),
+            Logged::Release(leases) => {
+                Op::Release(Release { leases: leases.into(), delay_ms: Millis::ZERO, misfit: None })
+            }
+            Logged::Snooze(leases, delay_ms) => Op::Release(Release { leases: leases.into(), delay_ms, misfit: None }),
             Logged::SetSchedule(set) => Op::SetSchedule(set.into_owned()),
             Logged::SetScheduleWith(set, extras) => {
                 let mut set = set.into_owned();
@@ -309,6 +337,7 @@ impl<'a> Logged<'a> {
             Logged::Report(request) => Op::Report(request.into_owned()),
             Logged::Register(request) => Op::Register(request.into_owned()),
             Logged::Quiet(request) => Op::Quiet(request.into_owned()),
+            Logged::ForgetTask(request) => Op::ForgetTask(request.into_owned()),
             Logged::Deliver(request) => Op::Deliver(request.into_owned()),
             Logged::Delivered(request) => Op::Delivered(request.into_owned()),
             Logged::Relay(request) => Op::Relay(request.into_owned()),

@@ -136,6 +136,7 @@ pub use self::{
         results::{AbsentResult, FinishedParent, Parents, RESULT_TABLE},
         shares::Share,
         statistics::HandlerStatistics,
+        tasks::{Declaration, Task},
         time_rewinds::SubmitOrder,
         unique::FixedPart,
         withdrawn::Withdrawn,

@@ -32,6 +32,14 @@ pub const WORKER_TTL_MS: Millis = Millis(120_000);
 pub const HANDLERS_MAX: usize = 10_000;
 /// How long we remember a handler, at least, after its last worker has gone.
 pub const HANDLER_TTL_MS: Millis = Millis::DAY.times(30);
+/// Maximum number of declared tasks.
+pub const TASKS_MAX: usize = 10_000;
+/// Maximum size of one task's declaration.
+pub const TASK_BYTES_MAX: usize = 64 << 10;
+/// Maximum size of all declarations of a worker.
+pub const WORKER_TASKS_BYTES_MAX: usize = 1 << 20;
+/// How long a job waits in all for a worker that its arguments fit. This outlasts a deploy.
+pub const MISFIT_MS_MAX: Millis = Millis(3_600_000);
 /// Maximum number of finished batches to remember. The batch that finished first is evicted first.
 pub const FINISHED_BATCHES_MAX: usize = 100_000;
 pub const SCHEDULES_MAX: usize = 10_000;

@@ -170,6 +170,8 @@ impl Jobs {
             &mut self.rewinds.jumps,
             &mut self.schedules.runs,
             &mut self.imports,
+            &mut self.tasks,
+            &mut self.workers.task_queues,
             &mut self.ledger.shares,
             &mut self.ledger.charges,
         ]
@@ -304,6 +306,8 @@ impl Jobs {
             self.rewinds.table.digest(),
             self.rewinds.jumps.digest(),
             self.imports.digest(),
+            self.tasks.digest(),
+            self.workers.task_queues.digest(),
             self.ledger.shares.digest(),
             self.ledger.charges.digest(),
         ];

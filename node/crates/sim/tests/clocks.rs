@@ -39,6 +39,7 @@ impl Busy {
             max_jobs: 1,
             lease_ms: Millis(LASTS_MS),
             round_robin: false,
+            terms: Default::default(),
         };
         let register = Register { worker: "w".into(), handlers: claim.handlers.clone(), ..Register::default() };
         let (short, long) = (Op::Claim(claim.clone()), Op::Claim(Claim { lease_ms: Millis(60_000), ..claim }));
@@ -220,8 +221,13 @@ fn nothing_enters_the_log_that_a_member_cannot_read() {
     for node in (1..=3).map(NodeId) {
         cluster.set_format(node, if node == older { LogFormat::FLOOR.0 } else { next_format.0 });
     }
-    let register =
-        Register { worker: "w".into(), handlers: vec!["h".into()], labels: BTreeMap::new(), stopping: false };
+    let register = Register {
+        worker: "w".into(),
+        handlers: vec!["h".into()],
+        labels: BTreeMap::new(),
+        stopping: false,
+        tasks: Vec::new(),
+    };
     let cases = [
         (group::GroupOp::Upgrade(next_format), Some(Refused::OlderRelease(older))),
         (Op::Register(register).into(), None),

@@ -79,6 +79,7 @@ impl Bench {
                 max_jobs: 1,
                 lease_ms: Millis(3_600_000),
                 round_robin: false,
+                terms: Default::default(),
             })
         };
         let client = &mut self.clients[client];
@@ -214,6 +215,7 @@ fn claim(handlers: &[&str]) -> Op {
         max_jobs: 1,
         lease_ms: Millis(3_600_000),
         round_robin: false,
+        terms: Default::default(),
     })
 }
 

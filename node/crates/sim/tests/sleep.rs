@@ -49,6 +49,7 @@ fn claim(lease_ms: u64) -> Op {
         max_jobs: 1,
         lease_ms: Millis(lease_ms),
         round_robin: false,
+        terms: Default::default(),
     })
 }
 

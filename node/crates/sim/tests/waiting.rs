@@ -29,6 +29,7 @@ fn claim(max_jobs: u32) -> Op {
         max_jobs,
         lease_ms: Millis(10_000),
         round_robin: false,
+        terms: Default::default(),
     })
 }
 
@@ -134,6 +135,7 @@ fn claims_with_many_long_names_are_split_into_several_entries() {
         max_jobs: 1,
         lease_ms: Millis(10_000),
         round_robin: false,
+        terms: Default::default(),
     });
     claim.validate().unwrap();
     for _ in 0..300 {

@@ -97,6 +97,8 @@ pub enum Feature {
     KeysOfHandlers,
     /// A submit may record how far its import has got.
     Imports,
+    /// Workers declare tasks, report timeouts themselves, and give back jobs whose arguments do not fit.
+    Tasks,
 }
 
 impl Feature {
@@ -131,7 +133,8 @@ impl Feature {
             | Feature::BatchRuns
             | Feature::SettledSteps
             | Feature::KeysOfHandlers
-            | Feature::Imports => LogFormat(10),
+            | Feature::Imports
+            | Feature::Tasks => LogFormat(10),
         }
     }
 }

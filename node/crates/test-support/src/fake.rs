@@ -254,6 +254,7 @@ macro_rules! services_with {
                 imports(ImportsRequest) -> ImportsReply;
                 limits(LimitsRequest) -> LimitsReply;
                 schedules(SchedulesRequest) -> SchedulesReply;
+                tasks(TasksRequest) -> TasksReply;
                 workers(WorkersRequest) -> WorkersReply;
                 await_jobs(AwaitJobsRequest) -> AwaitJobsReply;
             }

@@ -36,7 +36,7 @@ fn check_lock(lock: &str, principal: &Principal) -> Result<(), Status> {
 }
 
 /// Checks that a validated request's session belongs to the user, and makes the user the owner of anything it creates.
-/// A claim that names no queues is restricted to the user's queues.
+/// A claim that names no queues is restricted to the user's queues, and so are a worker's declarations.
 pub(crate) fn confine(proposal: &mut Proposal, principal: &Principal) -> Result<(), Status> {
     let Some(user) = principal.user() else { return Ok(()) };
     if let Some(call) = proposal.session.filter(|call| call.session.owner() != SessionOwner::named(user)) {
@@ -46,6 +46,11 @@ pub(crate) fn confine(proposal: &mut Proposal, principal: &Principal) -> Result<
         && claim.queues.is_empty()
     {
         claim.queues.extend(own.iter().cloned());
+        claim.terms.as_declared = true;
+    }
+    if let (Op::Register(register), Some(own)) = (&mut proposal.op, principal.queues()) {
+        register.tasks.retain(|task| own.contains(&task.queue));
+        register.tasks.iter_mut().for_each(|task| task.is_of_limited_user = true);
     }
     proposal.op.assign_to(user);
     proposal.user = Some(user.clone());

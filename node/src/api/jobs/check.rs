@@ -14,7 +14,7 @@ use raftdeck_shared::{
 };
 use tonic::Status;
 
-use super::{across::forward::Forwarder, group::Group, operations, options};
+use super::{across::forward::Forwarder, group::Group, operations, options, tasks};
 use crate::{
     access::Caller,
     api::call::{peer_error::to_status, read_barrier, scope},
@@ -28,8 +28,11 @@ pub(super) async fn in_all_groups(
 ) -> Result<CheckJobsReply, Status> {
     let mut refusals = Vec::new();
     let mut parts: BTreeMap<GroupId, (Vec<usize>, CheckJobsRequest)> = BTreeMap::new();
+    let declarations = forwarder.declarations(caller).await?;
     for (position, job) in request.jobs.into_iter().enumerate() {
-        match GroupSet::of_new_job(&job, forwarder.group_count()) {
+        let mut filled = job.clone();
+        match declarations.fill(&mut filled, None).and_then(|()| GroupSet::of_new_job(&filled, forwarder.group_count()))
+        {
             Ok(groups) => {
                 let (positions, part) = parts.entry(groups.iter().next().expect("a job has a group")).or_default();
                 positions.push(position);
@@ -83,7 +86,8 @@ pub(super) async fn in_group(
 }
 
 fn submit_of(group: &Group, job: NewJob, caller: &Caller) -> Result<Op, Status> {
-    let jobs = vec![job];
+    let mut jobs = vec![job];
+    tasks::fill_options(group, &mut jobs, caller)?;
     scope::check_queues(Queues::OfNewJobs(&jobs), &caller.principal)?;
     let submit = options::submit(jobs)?;
     operations::validate(group, &submit)?;

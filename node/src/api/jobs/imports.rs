@@ -19,6 +19,10 @@ use crate::{
 };
 
 impl Serve for wire::ImportRequest {
+    fn new_jobs(&mut self) -> &mut [wire::NewJob] {
+        &mut self.jobs
+    }
+
     fn into_op(self) -> Result<Op, Status> {
         let wire::ImportRequest { id, from_lines, to, jobs, mut steps, session: _ } = self;
         let mut submit = options::bulk(jobs)?;

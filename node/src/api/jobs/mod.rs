@@ -36,6 +36,7 @@ mod schedules;
 mod search;
 mod shares;
 pub(super) mod stream;
+mod tasks;
 mod waiters;
 mod workers;
 
@@ -44,6 +45,7 @@ use std::sync::Arc;
 use raftdeck_shared::task;
 use tokio::sync::watch;
 
+pub(crate) use self::tasks::PublishedTasks;
 pub(super) use self::{across::forward::Forwarder, bulk::BulkService, rpc::JobsService, shares::SharesService};
 use self::{
     across::{outbox::Outbox, trim},

@@ -6,9 +6,9 @@
 use std::time::Duration;
 
 use raftdeck_jobs::{
-    Acks, Cancel, CancelOutcome, ChangeJob, ChangeRefusal, Claim, Delete, Failures, Heartbeat, JobId, JobState,
-    LeaseRefusal, Name, Op, PauseOutcome, PauseQueue, Purge, Release, Reply, Retry, RetryOutcome, RetryRefusal,
-    SendEvent, Settled, Submitted,
+    Acks, Cancel, CancelOutcome, ChangeJob, ChangeRefusal, Claim, ClaimTerms, Delete, Failures, Heartbeat, JobId,
+    JobState, LeaseRefusal, Name, Op, PauseOutcome, PauseQueue, Purge, Release, Reply, Retry, RetryOutcome,
+    RetryRefusal, SendEvent, Settled, Submitted,
 };
 use raftdeck_platform::cluster_time;
 use raftdeck_raft::Index;
@@ -25,7 +25,7 @@ use tonic::Status;
 use super::{
     convert::{ack, choice, claimed_to_wire, failure, known_state, lease, renewal_to_wire, settled_to_wire},
     group::Group,
-    mistakes, options,
+    mistakes, options, tasks,
 };
 use crate::{
     access::Caller,
@@ -38,11 +38,19 @@ use crate::{
     handle::Proposal,
 };
 
+/// A longer reason why arguments do not fit is cut.
+const MISFIT_BYTES_MAX: usize = 1024;
+
 /// A job request that this node can execute.
 pub(super) trait Serve: Declared {
     /// Returns the request details that are needed later but are not part of the operation.
     fn details(&self) -> Details {
         Details::default()
+    }
+
+    /// Returns the jobs that the request submits, now or on a schedule.
+    fn new_jobs(&mut self) -> &mut [wire::NewJob] {
+        &mut []
     }
 
     /// Converts the request to an operation. [`Op::validate`] checks the limits afterwards.
@@ -92,6 +100,7 @@ pub(super) struct Prepared {
 pub(super) fn prepare<O: Serve>(group: &Group, mut request: O, caller: &Caller) -> Result<Prepared, Status> {
     let user = caller.principal.user().map(|user| &**user);
     let session = caller.log_if_refused(group.session(request.session().take(), user))?;
+    let filled = tasks::fill(group, &mut request, caller)?;
     let job = if let Queues::OfJob(id) = request.queues() { Some(JobId(id)) } else { None };
     let details = Details { job, ..request.details() };
     let mut audit = request.audit().map(|audited| {
@@ -99,8 +108,9 @@ pub(super) fn prepare<O: Serve>(group: &Group, mut request: O, caller: &Caller) 
     });
     // Defer any scope error, so that validation errors are reported first.
     let in_scope = scope::check_queues(request.queues(), &caller.principal);
-    let op = request.into_op()?;
+    let mut op = request.into_op()?;
     validate(group, &op)?;
+    filled.record_in(&mut op)?;
     let note = audit.as_mut().map(|record| record.replicate(&group.context));
     let mut proposal = Proposal { op, session, wait: details.wait, user: None, audit: note };
     caller.log_if_refused(scope::confine(&mut proposal, &caller.principal).and(in_scope))?;
@@ -114,6 +124,10 @@ pub(super) fn validate(group: &Group, op: &Op) -> Result<(), Status> {
     op.validate().map_err(invalid)?;
     mistakes::check(op, cluster_time::unix_ms()).map_err(invalid)?;
     mistakes::check_celery_tasks(op, &group.context.current_file.borrow()).map_err(invalid)?;
+    if let Op::Register(register) = op {
+        let file = group.context.current_file.borrow();
+        register.tasks.iter().try_for_each(|task| tasks::check_not_of_nodes(&task.handler, &file))?;
+    }
     options::check_parents(op, group.group_count())
 }
 
@@ -168,6 +182,10 @@ pub(super) fn missing_state(reply: &mut Reply) -> Option<&mut Option<JobState>> 
 }
 
 impl Serve for wire::SubmitRequest {
+    fn new_jobs(&mut self) -> &mut [wire::NewJob] {
+        self.job.as_mut_slice()
+    }
+
     fn into_op(self) -> Result<Op, Status> {
         let job = self.job.ok_or_else(|| Status::invalid_argument("the request has no job"))?;
         options::submit(vec![job])
@@ -179,6 +197,10 @@ impl Serve for wire::SubmitRequest {
 }
 
 impl Serve for wire::SubmitBulkRequest {
+    fn new_jobs(&mut self) -> &mut [wire::NewJob] {
+        &mut self.jobs
+    }
+
     fn into_op(self) -> Result<Op, Status> {
         options::submit(self.jobs)
     }
@@ -196,8 +218,18 @@ impl Serve for wire::ClaimRequest {
 
     fn into_op(self) -> Result<Op, Status> {
         let names = |names: Vec<String>| names.into_iter().map(Name::from).collect();
-        let wire::ClaimRequest { worker, queues, handlers, max_jobs, lease_ms, wait_ms: _, session: _, round_robin } =
-            self;
+        let wire::ClaimRequest {
+            worker,
+            queues,
+            handlers,
+            max_jobs,
+            lease_ms,
+            wait_ms: _,
+            session: _,
+            round_robin,
+            as_declared,
+            reports_timeouts,
+        } = self;
         Ok(Op::Claim(Claim {
             worker: worker.into(),
             queues: names(queues),
@@ -205,6 +237,7 @@ impl Serve for wire::ClaimRequest {
             max_jobs,
             lease_ms: Millis(lease_ms),
             round_robin,
+            terms: ClaimTerms { as_declared, reports_timeouts },
         }))
     }
 
@@ -256,7 +289,9 @@ impl Serve for wire::FailRequest {
 impl Serve for wire::ReleaseRequest {
     fn into_op(self) -> Result<Op, Status> {
         let leases = self.leases.into_iter().map(|l| lease(Some(l))).collect::<Result<_, _>>()?;
-        Ok(Op::Release(Release { leases, delay_ms: Millis(self.delay_ms) }))
+        let misfit = &self.misfit[..self.misfit.floor_char_boundary(MISFIT_BYTES_MAX)];
+        let misfit = (!misfit.is_empty()).then(|| misfit.to_owned());
+        Ok(Op::Release(Release { leases, delay_ms: Millis(self.delay_ms), misfit }))
     }
 
     fn to_reply(_: Details, index: Index, reply: Reply) -> Result<wire::SettleReply, Status> {

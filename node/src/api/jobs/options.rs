@@ -54,6 +54,8 @@ pub(super) fn options(job: &mut wire::NewJob) -> Result<Vec<JobOption>, Status> 
         timeout_ms: _,
         retry_delay_ms: _,
         idempotency_key: _,
+        is_task: _,
+        unset: _,
     } = job;
     let mut options = Vec::new();
     if let Some(wire::Unique { key, until, period_ms, if_exists }) = unique.take() {
@@ -172,6 +174,8 @@ pub(super) fn add_to_wire(option: &JobOption, job: &mut wire::NewJob) {
         | JobOption::Moved(_)
         | JobOption::Forced
         | JobOption::AwaitedBy(_)
+        | JobOption::Requested(_)
+        | JobOption::MisfitWait(_)
         | JobOption::WithoutResult(_)
         | JobOption::Owner(_)
         | JobOption::Notes(_)

@@ -1,6 +1,6 @@
 //! Finds the group for a call, and keeps jobs and sessions out of the wrong groups.
 //!
-//! Routing errors depend only on the request, so every attempt gets the same error from every node.
+//! Routing errors depend only on the request and on the declaration of its task, so every attempt gets the same error from every node.
 
 use std::sync::{
     Arc,
@@ -12,6 +12,7 @@ use raftdeck_raft::GroupId;
 use raftdeck_shared::{
     groups::{GROUP_HEADER, GROUPS_HEADER, GroupSet, ROUTES_HEADER, Scope},
     operations::OperationRequest as _,
+    tasks,
     wire::{self, call},
 };
 use raftdeck_state_machine::{SessionCall, SessionId, SessionOwner, digest};
@@ -76,6 +77,12 @@ impl Router {
         if self.groups.len() == 1 || matches!(request, call::Request::Keys(_)) {
             return Ok(named_group.unwrap_or(GroupId::FIRST));
         }
+        // The job's task may decide its group, so the leader checks this once it has filled in the options.
+        if let Some(named_group) = named_group.filter(|group| *group != GroupId::FIRST)
+            && tasks::may_move(tasks::new_jobs(request))
+        {
+            return Ok(named_group);
+        }
         self.choose(named_group, Scope::of(request, self.groups.len()).map_err(Status::invalid_argument)?)
     }
 
@@ -96,13 +103,8 @@ impl Router {
     /// Picks the group for a call, given the group that it names (if any) and the groups that it concerns.
     fn choose(&self, named_group: Option<GroupId>, scope: Scope) -> Result<GroupId, Status> {
         let chosen = match (named_group, scope) {
-            (_, Scope::Split(groups)) => Err(format!("the call has jobs of {groups}; send one call for each group")),
-            (Some(named_group), Scope::Any(groups) | Scope::Each(groups)) if groups.contains(named_group) => {
-                Ok(named_group)
-            }
-            (Some(named_group), Scope::Any(groups) | Scope::Each(groups)) => {
-                Err(format!("the call names group {}, but belongs to {groups}", named_group.0))
-            }
+            (Some(named_group), scope) => check_named_group(named_group, scope),
+            (None, Scope::Split(groups)) => Err(split_call(groups)),
             (None, Scope::Each(groups)) => groups
                 .only()
                 .ok_or_else(|| format!("the call concerns {groups}; send it to each with the header {GROUP_HEADER}")),
@@ -112,20 +114,35 @@ impl Router {
                 Ok(groups.in_turn(TURN.fetch_add(1, Ordering::Relaxed)).min_by_key(follows).expect("no scope is empty"))
             }
         };
-        chosen.map_err(|why| self.misrouted(why))
+        chosen.map_err(|why| misrouted(why, self.groups.len()))
     }
 
     pub(super) fn session_without_group(&self) -> Status {
         let count = self.groups.len();
-        self.misrouted(format!("a session belongs to one of the {count} groups; expected the header {GROUP_HEADER}"))
+        misrouted(format!("a session belongs to one of the {count} groups; expected the header {GROUP_HEADER}"), count)
     }
+}
 
-    /// Returns a routing error. Its header tells the client how many groups there are.
-    fn misrouted(&self, why: String) -> Status {
-        let mut status = Status::invalid_argument(why);
-        status.metadata_mut().insert(GROUPS_HEADER, self.groups.len().into());
-        status
+/// Checks that a call belongs to the group that it names.
+pub(super) fn check_named_group(named_group: GroupId, scope: Scope) -> Result<GroupId, String> {
+    match scope {
+        Scope::Split(groups) => Err(split_call(groups)),
+        Scope::Any(groups) | Scope::Each(groups) if groups.contains(named_group) => Ok(named_group),
+        Scope::Any(groups) | Scope::Each(groups) => {
+            Err(format!("the call names group {}, but belongs to {groups}", named_group.0))
+        }
     }
+}
+
+fn split_call(groups: GroupSet) -> String {
+    format!("the call has jobs of {groups}; send one call for each group")
+}
+
+/// Returns a routing error. Its header tells the client how many groups there are.
+pub(super) fn misrouted(why: String, group_count: usize) -> Status {
+    let mut status = Status::invalid_argument(why);
+    status.metadata_mut().insert(GROUPS_HEADER, group_count.into());
+    status
 }
 
 impl Group {

@@ -232,6 +232,14 @@ impl Jobs for JobsService {
         self.perform(request).await
     }
 
+    async fn tasks(&self, request: Request<wire::TasksRequest>) -> Answer<wire::TasksReply> {
+        self.forwarder.tasks(request.get_ref(), &Caller::from_request(&request)).await.map(Response::new)
+    }
+
+    async fn forget_task(&self, request: Request<wire::ForgetTaskRequest>) -> Answer<wire::ForgetTaskReply> {
+        self.perform(request).await
+    }
+
     async fn change_job(&self, request: Request<wire::ChangeJobRequest>) -> Answer<wire::ChangeJobReply> {
         self.perform(request).await
     }

@@ -36,6 +36,10 @@ const UPCOMING: usize = 3;
 const BATCH_SIZE: usize = 500;
 
 impl Serve for wire::SetScheduleRequest {
+    fn new_jobs(&mut self) -> &mut [wire::NewJob] {
+        self.schedule.as_mut().map_or(&mut [], |schedule| schedule.job.as_mut_slice())
+    }
+
     fn into_op(self) -> Result<Op, Status> {
         let schedule = self.schedule.ok_or_else(|| Status::invalid_argument("the request has no schedule"))?;
         let mut job = schedule.job.ok_or_else(|| Status::invalid_argument("the schedule has no job"))?;

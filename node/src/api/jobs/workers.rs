@@ -30,6 +30,7 @@ impl Serve for wire::RegisterRequest {
                 .map(|label| (label.name.into(), label.capacity))
                 .collect::<BTreeMap<_, _>>(),
             stopping: self.stopping,
+            tasks: self.tasks.into_iter().map(super::tasks::from_wire).collect::<Result<_, _>>()?,
         }))
     }
 

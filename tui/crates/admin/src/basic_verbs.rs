@@ -6,7 +6,7 @@ use crate::{
     jobs::*,
     members::*,
     queues::{limit, pause},
-    workers::quiet,
+    workers::{forget, quiet},
 };
 
 pub static VERBS: &[Verb] = &[
@@ -25,6 +25,7 @@ pub static VERBS: &[Verb] = &[
     ),
     Verb::on_rows::<change_job::Unsuspend>("unsuspend", "Let suspended jobs start"),
     Verb::on_rows::<quiet::Quiet>("quiet", "Give a worker no new jobs; running jobs finish").with_free_name("workers"),
+    Verb::on_rows::<forget::Forget>("forget", "Delete the declaration of a task that was removed or has moved"),
     Verb::on_rows::<pause::Pause>("pause", "Pause a queue: running jobs finish, no new ones start")
         .with_free_name("queues"),
     Verb::on_rows::<pause::Resume>("resume", "Resume a paused queue").with_free_name("queues"),

@@ -27,6 +27,7 @@ pub(crate) fn claim(job: &NewJob, max_jobs: u32, wait_ms: u64) -> ClaimRequest {
         wait_ms,
         session: None,
         round_robin: false,
+        ..Default::default()
     }
 }
 

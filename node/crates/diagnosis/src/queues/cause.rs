@@ -135,7 +135,10 @@ fn backlog_problem(work: &DueWork<'_>, backlog: Backlog<'_>, obstacle: &Obstacle
         Obstacle::NoWorker { absent: Some((worker, _)), .. } => {
             Problem { worker: worker.to_string(), ..for_handler(Kind::NoWorker) }
         }
-        Obstacle::NoWorker { .. } | Obstacle::OtherQueues(_) | Obstacle::Unavailable(_) => for_handler(Kind::NoWorker),
+        Obstacle::NoWorker { .. }
+        | Obstacle::OtherQueues(_)
+        | Obstacle::OtherQueueOfTask(_)
+        | Obstacle::Unavailable(_) => for_handler(Kind::NoWorker),
         Obstacle::BusyWorkers { .. } => for_handler(Kind::Backlog),
     }
 }

@@ -145,7 +145,7 @@ fn is_stalled(work: &DueWork<'_>, cause: &Cause<'_>, trend: &Trend) -> bool {
             match obstacle {
                 Obstacle::QuietWorker(_) | Obstacle::Unavailable(_) => true,
                 // Workers that stopped cleanly may return in time, so only warn in the last third of the maximum wait.
-                Obstacle::NoWorker { .. } | Obstacle::OtherQueues(_) => {
+                Obstacle::NoWorker { .. } | Obstacle::OtherQueues(_) | Obstacle::OtherQueueOfTask(_) => {
                     let have_stopped = inspection.have_workers_stopped(Requirements::of(*backlog, &backlog.labels()));
                     stalled_ms >= if have_stopped { max_wait_ms - allowed_ms } else { IDLE_MS }
                 }

@@ -86,6 +86,7 @@ impl Group {
             max_jobs: 1,
             lease_ms: Millis(self.lease_ms),
             round_robin: false,
+            terms: Default::default(),
         };
         let Reply::Claimed(mut jobs) = self.apply(Op::Claim(claim)) else { panic!("not the reply to a claim") };
         jobs.remove(0)
@@ -216,7 +217,11 @@ fn a_released_job_waits_from_its_release_on_and_hides_no_older_one() {
         let ClaimedJob { id, token, .. } = group.claim();
         group.now_ms += 1_000_000;
         group.register(true);
-        group.apply(Op::Release(Release { leases: vec![Lease { job: id, token }], delay_ms: Millis::ZERO }));
+        group.apply(Op::Release(Release {
+            leases: vec![Lease { job: id, token }],
+            delay_ms: Millis::ZERO,
+            misfit: None,
+        }));
         assert_eq!(group.after(20).is_empty(), jobs == 1);
         let statistics = group.machine.service().statistics("mail", LogTime(group.now_ms), 1);
         assert_eq!(statistics[0].waiting_since_ms, Some(LogTime(group.now_ms - waited_ms)));
@@ -297,8 +302,15 @@ fn a_long_run_in_another_queue_does_not_hide_a_lost_worker() {
     let handlers = vec!["send".into()];
     group.apply(Op::Register(Register { worker: "w2".into(), handlers: handlers.clone(), ..Register::default() }));
     let queues = vec!["video".into()];
-    let claim =
-        Claim { worker: "w2".into(), queues, handlers, max_jobs: 1, lease_ms: Millis(LEASE_MS), round_robin: false };
+    let claim = Claim {
+        worker: "w2".into(),
+        queues,
+        handlers,
+        max_jobs: 1,
+        lease_ms: Millis(LEASE_MS),
+        round_robin: false,
+        terms: Default::default(),
+    };
     group.apply(Op::Claim(claim));
     group.submit(vec![job(); 10]);
     assert_eq!(group.after(20)[0].detail, "no worker for send; w1 is not claiming from this queue (10 waiting)");

@@ -306,7 +306,7 @@ impl Site {
         if !worker.running.is_empty() {
             let leases = worker.running.iter().map(|(lease, _)| *lease);
             if duty == Duty::Releases {
-                self.apply(Op::Release(Release { leases: leases.collect(), delay_ms: Millis::ZERO }));
+                self.apply(Op::Release(Release { leases: leases.collect(), delay_ms: Millis::ZERO, misfit: None }));
                 worker.running.clear();
             } else if self.now_ms.is_multiple_of(5_000) {
                 self.apply(Op::Heartbeat(Heartbeat { leases: leases.collect(), lease_ms: Millis(worker.lease_ms) }));
@@ -325,7 +325,7 @@ impl Site {
                 return true;
             }
             if fate == Some(Fate::Snoozes) {
-                self.apply(Op::Release(Release { leases: vec![lease], delay_ms: Millis(15_000) }));
+                self.apply(Op::Release(Release { leases: vec![lease], delay_ms: Millis(15_000), misfit: None }));
             } else if fate.is_some() || self.rng.random_bool((worker.failure_share)(second)) {
                 let non_retryable = fate == Some(Fate::IsDiscarded);
                 let failure = Failure { job, token, error: "503".into(), retry_after_ms: None, non_retryable };
@@ -347,6 +347,7 @@ impl Site {
             max_jobs,
             lease_ms: Millis(worker.lease_ms),
             round_robin: false,
+            terms: Default::default(),
         };
         let Reply::Claimed(claimed) = self.apply(Op::Claim(claim)) else { panic!("not the reply to a claim") };
         for job in claimed {

@@ -224,6 +224,11 @@ impl Ready {
     }
 }
 
+/// Returns the handler with which the name of a route begins.
+pub(crate) fn handler_of(route: &str) -> &str {
+    route.split_once(' ').map_or(route, |(handler, _)| handler)
+}
+
 /// Returns a job's route: the handler and labels that a worker needs to run it, separated by spaces.
 pub(crate) fn route(job: &Job) -> Name {
     job.options.needs().fold(job.handler.clone(), |route, label| route + " " + label)

@@ -97,7 +97,7 @@ pub struct ActiveLease {
     pub token: LeaseToken,
     /// When the lease expires unless a heartbeat extends it.
     pub deadline_ms: SteadyTime,
-    /// When the attempt times out, regardless of heartbeats.
+    /// When the attempt times out, regardless of heartbeats. `None` also if the worker enforces the timeout.
     pub timeout_at_ms: Option<SteadyTime>,
     pub claimed_at_ms: LogTime,
     pub worker: Name,
@@ -170,6 +170,8 @@ pub enum DiscardReason {
     Expired,
     /// The job would not get the result of a parent that it reads.
     LacksResult,
+    /// Its arguments have fitted no worker for too long.
+    Misfit,
 }
 
 impl DiscardReason {
@@ -179,6 +181,7 @@ impl DiscardReason {
             Self::NonRetryable => "non_retryable",
             Self::Expired => "expired",
             Self::LacksResult => "lacks_result",
+            Self::Misfit => "misfit",
         }
     }
 }
@@ -204,9 +207,10 @@ impl Job {
     /// Returns why a job was discarded. Call this right after the discard, since it reads the last event's note.
     pub(crate) fn discard_reason(&self) -> DiscardReason {
         let is_noted = |reason: &DiscardReason| self.history.last().is_some_and(|last| last.note == reason.as_str());
-        let noted = [DiscardReason::NonRetryable, DiscardReason::Expired, DiscardReason::LacksResult]
-            .into_iter()
-            .find(is_noted);
+        let noted =
+            [DiscardReason::NonRetryable, DiscardReason::Expired, DiscardReason::LacksResult, DiscardReason::Misfit]
+                .into_iter()
+                .find(is_noted);
         noted.unwrap_or(DiscardReason::Exhausted)
     }
 

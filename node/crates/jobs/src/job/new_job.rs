@@ -86,7 +86,12 @@ impl NewJob {
     }
 
     /// Hashes the request, excluding its idempotency key.
-    pub(crate) fn digest(&self, options: &[JobOption]) -> u64 {
+    pub fn digest(&self, options: &[JobOption]) -> u64 {
+        for option in options {
+            if let JobOption::Requested(digest) = option {
+                return *digest;
+            }
+        }
         let NewJob {
             queue,
             handler,

@@ -93,6 +93,11 @@ pub enum JobOption {
     Forced,
     /// Only in a record: this job of another group was waiting when the job failed, see `state/failed_inputs.rs`.
     AwaitedBy(JobId),
+    /// Only in a request: the digest of the job as it was sent, before the node filled in the options of its task. A
+    /// repeated request is recognized by this, even if the declaration has changed since.
+    Requested(u64),
+    /// Only in a record: how long the job has been delayed because its arguments did not fit a worker.
+    MisfitWait(Millis),
 }
 
 choice! {
@@ -219,6 +224,8 @@ impl JobOption {
             | Self::Moved(_)
             | Self::Forced
             | Self::AwaitedBy(_)
+            | Self::Requested(_)
+            | Self::MisfitWait(_)
             | Self::Progress(_) => None,
         }
     }
@@ -265,6 +272,8 @@ pub(crate) fn validate(options: &[JobOption]) -> Result<(), Invalid> {
         | JobOption::Moved(_)
         | JobOption::Forced
         | JobOption::AwaitedBy(_)
+        | JobOption::Requested(_)
+        | JobOption::MisfitWait(_)
         | JobOption::UnknownHandler => Ok(()),
     })
 }
@@ -285,6 +294,12 @@ impl JobOptions {
 
     pub fn unique(&self) -> Option<&Unique> {
         self.iter().find_map(|option| if let JobOption::Unique(unique) = option { Some(unique) } else { None })
+    }
+
+    pub fn misfit_wait_ms(&self) -> Millis {
+        let waited =
+            self.iter().find_map(|option| if let JobOption::MisfitWait(ms) = option { Some(*ms) } else { None });
+        waited.unwrap_or(Millis::ZERO)
     }
 
     pub fn key(&self) -> Option<&Name> {

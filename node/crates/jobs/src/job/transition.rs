@@ -16,9 +16,13 @@ use super::{
     options::{Condition, JobOption, JobOptions},
 };
 use crate::{
-    limits::{HISTORY_MAX, NOTE_BYTES_MAX},
-    ops::Ack,
+    limits::{HISTORY_MAX, MISFIT_MS_MAX, NOTE_BYTES_MAX},
+    ops::{Ack, Claim},
 };
+
+/// The delay of a job whose arguments do not fit doubles from the first of these to the second.
+const MISFIT_DELAY_MS_MIN: Millis = Millis(1_000);
+const MISFIT_DELAY_MS_MAX: Millis = Millis(30_000);
 
 impl Job {
     /// submit -> scheduled | available | blocked | suspended
@@ -36,7 +40,10 @@ impl Job {
         };
         // These options only apply to the request, and are not kept in the record.
         options.remove(|option| {
-            matches!(option, JobOption::Suspended | JobOption::Fence { .. } | JobOption::UnknownHandler)
+            matches!(
+                option,
+                JobOption::Suspended | JobOption::Fence { .. } | JobOption::UnknownHandler | JobOption::Requested(_)
+            )
         });
         let mut job = Self {
             id,
@@ -151,7 +158,10 @@ impl Job {
         self.count_dropped_lines(self.log().len());
         // Labels, expiry and progress belong to the work, so replace them. The job keeps its key, batch and conditions.
         self.options.remove(|option| {
-            matches!(option, JobOption::Needs(_) | JobOption::Expires { .. } | JobOption::Progress(_))
+            matches!(
+                option,
+                JobOption::Needs(_) | JobOption::Expires { .. } | JobOption::Progress(_) | JobOption::MisfitWait(_)
+            )
         });
         // An expiry counts from the original submit, so add the job's age to make the new expiry count from now.
         let age_ms = at.now - self.submitted_at_ms;
@@ -172,7 +182,7 @@ impl Job {
     }
 
     /// available -> running
-    pub(crate) fn claim(&mut self, worker: &str, token: LeaseToken, lease_ms: Millis, steady_ms: SteadyTime, at: At) {
+    pub(crate) fn claim(&mut self, claim: &Claim, token: LeaseToken, steady_ms: SteadyTime, at: At) {
         debug_assert_eq!(self.state, JobState::Available, "job {} is claimed", self.id);
         debug_assert!(!self.has_expired(at.now), "job {} starts after its expiry", self.id);
         debug_assert!(self.end.settled.is_none_or(|last| last.token < token), "job {} gets an old token", self.id);
@@ -181,14 +191,15 @@ impl Job {
         // The expiry only limits the time until the first start. The other two describe the wait that ends here.
         self.options
             .remove(|option| matches!(option, JobOption::Expires { .. } | JobOption::FixedTime | JobOption::Moved(_)));
+        let enforced_ms = if claim.terms.reports_timeouts { None } else { self.timeout_ms };
         self.lease = Some(Box::new(ActiveLease {
             token,
-            deadline_ms: steady_ms + lease_ms,
-            timeout_at_ms: self.timeout_ms.map(|timeout_ms| steady_ms + timeout_ms),
+            deadline_ms: steady_ms + claim.lease_ms,
+            timeout_at_ms: enforced_ms.map(|timeout_ms| steady_ms + timeout_ms),
             claimed_at_ms: at.now,
-            worker: worker.into(),
+            worker: claim.worker.clone(),
         }));
-        self.note(at, HistoryKind::Claimed, worker);
+        self.note(at, HistoryKind::Claimed, &claim.worker);
     }
 
     /// available -> discarded
@@ -227,7 +238,8 @@ impl Job {
     /// running -> retryable | discarded | cancelled
     pub(crate) fn fail(&mut self, failure: &Failure, at: At) {
         self.assert_leased_under(failure.token);
-        self.note(at, HistoryKind::Failed, &failure.error);
+        let what = if self.is_past_workers_timeout(at) { HistoryKind::TimedOut } else { HistoryKind::Failed };
+        self.note(at, what, &failure.error);
         self.set_error(Some(failure.error.clone()));
         self.end_attempt(failure.retry_after_ms, failure.non_retryable, at);
         self.end.settled = Some(Settlement {
@@ -236,6 +248,12 @@ impl Job {
             digest: failure.digest(),
             state: self.state,
         });
+    }
+
+    /// Returns whether the attempt has outlasted a timeout that its worker enforces.
+    fn is_past_workers_timeout(&self, at: At) -> bool {
+        let (Some(lease), Some(timeout_ms)) = (&self.lease, self.timeout_ms) else { return false };
+        lease.timeout_at_ms.is_none() && at.now - lease.claimed_at_ms >= timeout_ms
     }
 
     fn assert_leased_under(&self, token: LeaseToken) {
@@ -257,6 +275,26 @@ impl Job {
             if delay_ms > Millis::ZERO {
                 self.enqueue(at.now + delay_ms, at);
             }
+        }
+    }
+
+    /// running -> scheduled | discarded | cancelled
+    ///
+    /// The job's arguments do not fit the worker's function, so the attempt does not count. We add up the delays instead
+    /// of reading the time, so that a pause of the queue does not use up the job's patience.
+    pub(crate) fn give_back(&mut self, misfit: &str, at: At) {
+        let waited_ms = self.options.misfit_wait_ms();
+        self.set_error(Some(format!("not started: {misfit}")));
+        if waited_ms >= MISFIT_MS_MAX && !self.cancel_requested {
+            self.lease = None;
+            self.attempt = self.attempt.saturating_sub(1);
+            self.state = JobState::Discarded;
+            self.options.remove(|option| matches!(option, JobOption::MisfitWait(_)));
+            self.note(at, HistoryKind::Discarded, DiscardReason::Misfit.as_str());
+        } else {
+            let delay_ms = waited_ms.clamp(MISFIT_DELAY_MS_MIN, MISFIT_DELAY_MS_MAX);
+            self.options.set(JobOption::MisfitWait(waited_ms + delay_ms));
+            self.release(delay_ms, at);
         }
     }
 

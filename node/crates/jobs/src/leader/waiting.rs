@@ -10,14 +10,14 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, btree_map::Entry},
-    ops::Bound,
+    ops::{Bound, RangeBounds},
 };
 
 use raftdeck_state_machine::digest;
 use raftdeck_types::Name;
 
 use crate::{
-    index::ready::{Lane, Route},
+    index::ready::{Lane, Route, handler_of},
     job::new_job::NewJob,
     ops::{Claim, Op},
     state::Jobs,
@@ -171,13 +171,19 @@ pub(crate) fn choose<'a>(
             };
             rest = Bound::Excluded(last);
         }
-        // The remaining lanes only matter if a claim names their queue.
-        let rest = (rest, Bound::Unbounded);
-        let named: Vec<_> = if lanes.len() < waiting.by_queue.len() {
+        // The remaining lanes only matter if a claim names their queue, or takes a task from there alone.
+        let rest: (Bound<&Name>, Bound<&Name>) = (rest, Bound::Unbounded);
+        let mut named: BTreeMap<_, _> = if lanes.len() < waiting.by_queue.len() {
             lanes.range::<Name, _>(rest).filter(|(queue, _)| waiting.by_queue.contains_key(*queue)).collect()
         } else {
             waiting.by_queue.range::<Name, _>(rest).filter_map(|(queue, _)| lanes.get_key_value(queue)).collect()
         };
+        let declared = jobs.tasks_named(handler_of(route)).map(|task| &task.queue);
+        named.extend(
+            declared
+                .filter(|queue| RangeBounds::<Name>::contains(&rest, *queue))
+                .filter_map(|queue| lanes.get_key_value(queue)),
+        );
         for (queue, lane) in named {
             offer(queue, lane.len());
         }
@@ -187,10 +193,6 @@ pub(crate) fn choose<'a>(
         choice.offer(handler, queue, count);
     }
     choice.divide_jobs()
-}
-
-fn handler_of(route: &str) -> &str {
-    route.split_once(' ').map_or(route, |(handler, _)| handler)
 }
 
 /// The state of `choose` while it matches claims to jobs.
@@ -215,7 +217,10 @@ impl Choice<'_> {
         let workers = &self.jobs.workers;
         let waiting = self.waiting;
         let can_run = |worker: &str| workers.can_run(worker, route.split(' ').skip(1));
-        let fits = |claim: &Claim| accepts(claim, handler, queue) && can_run(&claim.worker);
+        let fits = |claim: &Claim| {
+            let is_its_queue = workers.only_queue(claim, handler).is_none_or(|only| only == queue);
+            accepts(claim, handler, queue) && is_its_queue && can_run(&claim.worker)
+        };
         let mut candidates = waiting.accepting(handler, queue).peekable();
         if count == 0 || candidates.peek().is_none() || self.is_complete() {
             return count == 0;
@@ -283,6 +288,7 @@ mod tests {
             max_jobs,
             lease_ms: Millis(30_000),
             round_robin: false,
+            terms: Default::default(),
         }
     }
 
@@ -327,7 +333,13 @@ mod tests {
     fn a_job_that_needs_a_label_wakes_a_worker_that_has_it() {
         let mut log = TestLog::new();
         let (handlers, labels) = (vec!["h".into()], [("gpu".into(), 0)].into());
-        log.apply(Op::Register(Register { worker: "able".into(), handlers, labels, stopping: false }));
+        log.apply(Op::Register(Register {
+            worker: "able".into(),
+            handlers,
+            labels,
+            stopping: false,
+            tasks: Vec::new(),
+        }));
         log.apply(Op::Submit(Submit::with_options(vec![(job(), vec![JobOption::Needs("gpu".into())])])));
         let claims = ["w", "able", "able"].map(|worker| (claim(worker, &[], "h", 1), false));
         assert_eq!(shares(&log, &claims, &[]), [(1, 1)]);

@@ -185,6 +185,7 @@ mod tests {
             max_jobs: 1,
             lease_ms: Millis(5_000),
             round_robin: false,
+            terms: Default::default(),
         }));
         for _attempt in 0..2 {
             assert_eq!(log.apply(by_state.clone()), Reply::BulkStepped(Ok(1)));

@@ -45,6 +45,17 @@ pub struct Claim {
     /// Whether to take jobs from the queues in turn. The codec encodes this as a separate variant.
     #[serde(skip)]
     pub round_robin: bool,
+    /// The codec encodes these as a separate field.
+    #[serde(skip)]
+    pub terms: ClaimTerms,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClaimTerms {
+    /// Takes each of the worker's tasks only from the queue that it declares, as a claim without queues does.
+    pub as_declared: bool,
+    /// The worker ends an attempt at its timeout, so the lease lasts for as long as the worker renews it.
+    pub reports_timeouts: bool,
 }
 
 /// A claimed job, as it is sent to the worker.
@@ -244,7 +255,7 @@ impl Jobs {
         self.count_start(id, self.rewinds.to_forward(at.now));
         let steady_ms = self.skipped.to_steady(at.now);
         let token = self.token_at(at.index);
-        let job = self.change(id, at, |job| job.claim(&claim.worker, token, claim.lease_ms, steady_ms, at));
+        let job = self.change(id, at, |job| job.claim(claim, token, steady_ms, at));
         debug_assert!(!self.is_paused(&job.queue), "job {id} is claimed from a paused queue");
         claimed(self, &job, token).expect("leased above")
     }

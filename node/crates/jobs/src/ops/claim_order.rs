@@ -15,7 +15,7 @@ use raftdeck_types::{JobId, Name};
 use super::claim::Claim;
 use crate::{
     index::{
-        ready::{ClaimRank, Lane, Route},
+        ready::{ClaimRank, Lane, Route, handler_of},
         sorted,
     },
     state::Jobs,
@@ -27,6 +27,7 @@ impl Jobs {
         let candidates = self.candidates(claim);
         if claim.queues.is_empty() {
             candidates.routes.iter().any(|route| route.open.iter().any(|queue| self.is_open(queue)))
+                || candidates.single_lanes.iter().any(|(queue, _)| self.is_open(queue))
         } else {
             claim.queues.iter().any(|queue| self.is_open(queue) && candidates.lanes(queue).next().is_some())
         }
@@ -34,17 +35,25 @@ impl Jobs {
 
     /// Collects the routes that a claim may take jobs from.
     pub(super) fn candidates<'a>(&'a self, claim: &'a Claim) -> Candidates<'a> {
-        let routes = if !claim.takes_any_handler() {
-            self.routes_of_handlers(claim).into_iter().map(|(_, route)| route).collect()
+        let named_routes = if !claim.takes_any_handler() {
+            self.routes_of_handlers(claim)
         } else {
             // A wildcard claim takes every route of its queues, provided that the worker has the route's labels.
             let names =
                 claim.queues.iter().flat_map(|queue| self.ready.routes_of_queue(queue)).collect::<BTreeSet<_>>();
             let runnable =
                 names.into_iter().filter(|name| self.workers.can_run(&claim.worker, name.split(' ').skip(1)));
-            runnable.filter_map(|name| self.ready.routes.get(name)).collect()
+            runnable.filter_map(|name| self.ready.routes.get_key_value(name)).collect()
         };
-        Candidates { jobs: self, queues: &claim.queues, routes }
+        let mut candidates =
+            Candidates { jobs: self, queues: &claim.queues, routes: Vec::new(), single_lanes: Vec::new() };
+        for (name, route) in named_routes {
+            match self.workers.only_queue(claim, handler_of(name)) {
+                Some(queue) => candidates.single_lanes.extend(route.lanes.get_key_value(queue)),
+                None => candidates.routes.push(route),
+            }
+        }
+        candidates
     }
 
     /// Returns the routes that the claim's worker can serve. We build them by extending each handler with the worker's
@@ -73,16 +82,18 @@ pub(super) struct Candidates<'a> {
     /// The queues that the claim names. Empty means all queues.
     queues: &'a [Name],
     routes: Vec<&'a Route>,
+    /// The lanes of tasks that the claim takes from one queue only, each with that queue.
+    single_lanes: Vec<(&'a Name, &'a Lane)>,
 }
 
 impl<'a> Candidates<'a> {
     /// Returns the jobs in claim order: by priority, run-at time and id.
     pub(super) fn in_claim_order(&self) -> impl Iterator<Item = JobId> {
         // `opened` has a cursor for each queue that we are reading, keyed by the queue's next job.
+        let mut seen = BTreeSet::from_iter(self.queues_of_single_lanes());
         let mut opened: BTreeMap<ClaimRank, Cursor<'a>> =
-            distinct(self.queues).filter_map(|queue| self.open(queue)).collect();
+            distinct(self.queues).chain(seen.iter().copied()).filter_map(|queue| self.open(queue)).collect();
         let mut unopened = self.heads().peekable();
-        let mut seen = BTreeSet::new();
         std::iter::from_fn(move || {
             // Open each queue that may beat the best job so far. A queue's first job is the head of one of its lanes,
             // so it cannot be more urgent than the best of those heads.
@@ -117,13 +128,20 @@ impl<'a> Candidates<'a> {
     /// Returns the next of the claim's queues in name order.
     fn queue_after(&self, name: &Name) -> Option<&'a Name> {
         if self.queues.is_empty() {
-            self.routes.iter().filter_map(|route| route.open.range((Excluded(name), Unbounded)).next()).min()
+            let of_routes = self.routes.iter().filter_map(|route| route.open.range((Excluded(name), Unbounded)).next());
+            of_routes.chain(self.queues_of_single_lanes().filter(|queue| *queue > name)).min()
         } else {
             self.queues.iter().filter(|queue| *queue > name).min()
         }
     }
 
-    /// Returns the heads of all lanes in order, each with its queue. Returns nothing if the claim names its queues.
+    /// Returns nothing if the claim names its queues.
+    fn queues_of_single_lanes(&self) -> impl Iterator<Item = &'a Name> {
+        let lanes = if self.queues.is_empty() { &self.single_lanes[..] } else { &[] };
+        lanes.iter().map(|(queue, _)| *queue)
+    }
+
+    /// Returns the heads of the routes' lanes in order, each with its queue. Returns nothing if the claim names its queues.
     fn heads(&self) -> impl Iterator<Item = (ClaimRank, &'a Name)> {
         let routes = if self.queues.is_empty() { &self.routes[..] } else { &[] };
         let mut routes = Vec::from_iter(routes.iter().map(|route| route.heads.iter().peekable()));
@@ -135,7 +153,8 @@ impl<'a> Candidates<'a> {
     }
 
     fn lanes(&self, queue: &Name) -> impl Iterator<Item = &'a Lane> {
-        self.routes.iter().filter_map(move |route| route.lanes.get(queue))
+        let single = self.single_lanes.iter().filter(move |(own, _)| *own == queue).map(|(_, lane)| *lane);
+        self.routes.iter().filter_map(move |route| route.lanes.get(queue)).chain(single)
     }
 
     /// Returns a queue's first job, and a cursor for the rest.

@@ -65,7 +65,7 @@ impl JobOp for Free {
 }
 
 impl Free {
-    /// Forgets the user's handlers that no worker has registered lately. The table is small enough for a single step.
+    /// Forgets the user's handlers and tasks that no worker has registered lately. The tables are small enough for a single step.
     fn forget_idle_handlers(&self, jobs: &mut Jobs, at: At) {
         if !self.holds(jobs, ResourceKind::RegisteredHandlers) {
             return;
@@ -74,8 +74,15 @@ impl Free {
         let idle = jobs.workers.handlers.iter().filter(|(_, seen_ms)| now - **seen_ms >= WORKER_TTL_MS);
         for name in Vec::from_iter(idle.map(|(name, _)| name.clone())) {
             if jobs.ledger.payer(ResourceKind::RegisteredHandlers, &name) == Some(&self.user) {
-                jobs.workers.handlers.remove(&name);
-                jobs.ledger.refund(ResourceKind::RegisteredHandlers, &name);
+                jobs.forget_handler(&name);
+            }
+        }
+        // The user may also have declared a task whose name another user had registered first.
+        let is_idle = |worker: &Name| jobs.workers.table.get(worker).is_none();
+        let idle = jobs.tasks.iter().filter(|(_, declaration)| is_idle(&declaration.worker));
+        for key in Vec::from_iter(idle.map(|(key, _)| key.clone())) {
+            if jobs.ledger.payer(ResourceKind::RegisteredHandlers, &key) == Some(&self.user) {
+                jobs.forget_task(&key);
             }
         }
     }

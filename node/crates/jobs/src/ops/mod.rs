@@ -14,6 +14,7 @@ mod delete;
 mod deliver;
 mod event;
 mod fail;
+mod forget_task;
 mod free;
 mod heartbeat;
 mod job_op;
@@ -40,9 +41,9 @@ mod trim;
 
 pub use self::{
     ack::*, bulk_step::*, cancel::*, change_job::*, change_schedule::*, claim::*, delete::*, deliver::*, event::*,
-    fail::*, free::*, heartbeat::*, pause::*, purge::*, quiet::*, register::*, relay::*, release::*, report::*,
-    requeue::*, resume::*, retry::*, run_schedule::*, set_limits::*, set_schedule::*, set_share::*, submit::*,
-    submit_checked::*, trim::*,
+    fail::*, forget_task::*, free::*, heartbeat::*, pause::*, purge::*, quiet::*, register::*, relay::*, release::*,
+    report::*, requeue::*, resume::*, retry::*, run_schedule::*, set_limits::*, set_schedule::*, set_share::*,
+    submit::*, submit_checked::*, trim::*,
 };
 
 use std::fmt;
@@ -101,6 +102,7 @@ pub enum Op {
     SetShare(SetShare),
     Free(Free),
     RunSchedule(RunSchedule),
+    ForgetTask(ForgetTask),
 }
 
 /// The reply to an operation. Add new replies at the end, because sessions store them encoded by position.
@@ -161,6 +163,10 @@ pub enum Reply {
     ScheduleRan(Result<RunOutcome, RunRefusal>),
     /// A manual run of a schedule has retried the job that blocked the run, instead of submitting a new job.
     ScheduleRetried(RunOutcome),
+    TaskForgotten {
+        /// Whether there was such a declaration.
+        changed: bool,
+    },
 }
 
 impl Reply {
@@ -198,6 +204,7 @@ impl Reply {
             | Self::SessionOpened { .. }
             | Self::Freed(_)
             | Self::ScheduleRetried(_)
+            | Self::TaskForgotten { .. }
             | Self::Reserved
             | Self::Delivered
             | Self::Purged { .. }
@@ -237,6 +244,7 @@ macro_rules! for_request {
             Op::Report($request) => $do,
             Op::Register($request) => $do,
             Op::Quiet($request) => $do,
+            Op::ForgetTask($request) => $do,
             Op::Deliver($request) => $do,
             Op::Delivered($request) => $do,
             Op::Relay($request) => $do,
@@ -260,6 +268,17 @@ impl Op {
             for (job, _) in &mut submit.jobs {
                 job.payload = job.payload.compressed();
             }
+        }
+    }
+
+    /// Leaves out what a worker's request has gained with [`Feature::Tasks`](raftdeck_state_machine::Feature::Tasks).
+    /// Refusing the request instead would stop the worker during an upgrade of the nodes.
+    pub fn leave_out_tasks(&mut self) {
+        match self {
+            Op::Register(register) => register.tasks.clear(),
+            Op::Claim(claim) => claim.terms = ClaimTerms::default(),
+            Op::Release(release) => release.misfit = None,
+            _ => {}
         }
     }
 
@@ -327,6 +346,7 @@ impl Op {
                 Reply::Delivered
             }
             Op::Quiet(request) => Reply::Worker(request.apply(jobs, at, events)),
+            Op::ForgetTask(request) => Reply::TaskForgotten { changed: request.apply(jobs, at, events) },
             Op::Relay(request) => {
                 request.apply(jobs, at, events);
                 Reply::Delivered
@@ -370,6 +390,11 @@ impl Operation for Op {
     }
 
     fn request_digest(&self) -> u64 {
+        if let Op::Submit(submit) = self
+            && let Some(digest) = submit.digest_before_filling()
+        {
+            return digest;
+        }
         digest(&Logged::as_requested(self))
     }
 

@@ -1,8 +1,8 @@
-//! Register: a worker announces its handlers and labels. It renews the registration periodically while it runs.
+//! Register: a worker announces its handlers, tasks and labels. It renews the registration periodically while it runs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use raftdeck_state_machine::{At, Tracked};
+use raftdeck_state_machine::At;
 use raftdeck_types::{
     Name, SteadyTime, Subject,
     validation::{Invalid, at_least_one, at_most, name},
@@ -12,11 +12,15 @@ use serde::{Deserialize, Serialize};
 use super::job_op::JobOp;
 use crate::{
     job::event::JobEvent,
-    limits::{HANDLER_TTL_MS, HANDLERS_MAX, LABELS_MAX, NAMES_MAX, WORKERS_MAX},
+    limits::{
+        HANDLER_TTL_MS, HANDLERS_MAX, LABELS_MAX, NAMES_MAX, TASK_BYTES_MAX, TASKS_MAX, WORKER_TASKS_BYTES_MAX,
+        WORKERS_MAX,
+    },
     state::{
         Jobs,
-        ledger::{Ledger, ResourceKind, user_of_worker},
-        workers::{HandlerTable, Worker, list_bytes},
+        ledger::ResourceKind,
+        tasks::Task,
+        workers::{Worker, list_bytes},
     },
 };
 
@@ -28,6 +32,9 @@ pub struct Register {
     pub labels: BTreeMap<Name, u32>,
     /// The worker is shutting down. Any long poll that it has left behind must not get a job.
     pub stopping: bool,
+    /// The codec encodes these as a separate field.
+    #[serde(skip)]
+    pub tasks: Vec<Task>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
@@ -38,6 +45,8 @@ pub enum WorkerRefusal {
     TooManyWorkers(usize),
     #[error("number of handlers would be {0}, the limit is {HANDLERS_MAX}")]
     TooManyHandlers(usize),
+    #[error("number of declared tasks would be {0}, the limit is {TASKS_MAX}; `raftdeck forget` deletes old ones")]
+    TooManyTasks(usize),
 }
 
 impl JobOp for Register {
@@ -54,11 +63,13 @@ impl JobOp for Register {
         at_most(Subject::ListOfHandlers, self.handlers.len(), NAMES_MAX, " names")?;
         at_most(Subject::ListOfLabels, self.labels.len(), LABELS_MAX, " labels")?;
         self.handlers.iter().try_for_each(|handler| name(Subject::HandlerName, handler))?;
-        self.labels.keys().try_for_each(|label| name(Subject::Label, label))
+        self.labels.keys().try_for_each(|label| name(Subject::Label, label))?;
+        self.validate_tasks()
     }
 
     fn weight_bytes(&self) -> usize {
-        self.handlers.iter().chain(self.labels.keys()).chain([&self.worker]).map(|name| 4 + name.len()).sum()
+        let names = self.handlers.iter().chain(self.labels.keys()).chain([&self.worker]);
+        names.map(|name| 4 + name.len()).sum::<usize>() + self.task_bytes()
     }
 
     fn apply(&self, jobs: &mut Jobs, at: At, _: &mut Vec<JobEvent>) -> Self::Reply {
@@ -68,12 +79,24 @@ impl JobOp for Register {
         }
         // Re-registering keeps a worker quiet, unless it has stopped and is now starting again.
         let quiet = before.is_some_and(|before| before.quiet && !before.stopping);
+        let has_just_started = before.is_none_or(|before| before.stopping);
         let seen_ms = jobs.skipped.to_steady(at.now);
-        // New handlers are only charged to the worker's user if that user has a quota ("share").
-        let payer = user_of_worker(&self.worker).filter(|user| jobs.ledger.shares.get(*user).is_some()).map(Name::from);
-        add_handlers(&mut jobs.workers.handlers, &self.handlers, seen_ms, payer.as_ref(), &mut jobs.ledger)?;
-        let Register { worker, handlers, labels, stopping } = self.clone();
-        jobs.workers.insert(worker, Worker { handlers, labels, quiet, stopping, seen_ms }, &mut jobs.ledger);
+        self.make_room(jobs, seen_ms)?;
+
+        let Register { worker, handlers, labels, stopping, tasks } = self;
+        let payer = jobs.payer_of_registration(worker);
+        for name in handlers {
+            if !jobs.has_handler(name) {
+                jobs.ledger.charge(payer.as_ref(), ResourceKind::RegisteredHandlers, name, name.len());
+            }
+            jobs.workers.handlers.insert(name.clone(), seen_ms);
+        }
+        if !stopping {
+            tasks.iter().for_each(|task| jobs.declare(task, worker, has_just_started, at));
+            self.record_queues(jobs);
+        }
+        let row = Worker { handlers: handlers.clone(), labels: labels.clone(), quiet, stopping: *stopping, seen_ms };
+        jobs.workers.insert(worker.clone(), row, &mut jobs.ledger);
         Ok(quiet)
     }
 }
@@ -83,36 +106,65 @@ impl Register {
     pub(crate) fn grows(&self, jobs: &Jobs) -> bool {
         let Some(before) = jobs.workers.table.get(&self.worker) else { return true };
         list_bytes(&self.handlers, &self.labels) > list_bytes(&before.handlers, &before.labels)
+            || self.new_tasks(jobs) > 0
     }
-}
 
-/// Records a worker's handlers. If the table is full, first evicts handlers that have had no worker for a long time.
-fn add_handlers(
-    known: &mut Tracked<HandlerTable>,
-    names: &[Name],
-    now: SteadyTime,
-    payer: Option<&Name>,
-    ledger: &mut Ledger,
-) -> Result<(), WorkerRefusal> {
-    let size =
-        |known: &Tracked<HandlerTable>| known.len() + names.iter().filter(|name| known.get(*name).is_none()).count();
-    if size(known) > HANDLERS_MAX {
-        let old = known.iter().filter(|(_, seen_ms)| now - **seen_ms > HANDLER_TTL_MS);
+    fn validate_tasks(&self) -> Result<(), Invalid> {
+        let mut undeclared = BTreeSet::from_iter(&self.handlers);
+        for task in &self.tasks {
+            let invalid = |limit: String| Invalid { what: Subject::Task, value: format!("{:?}", task.handler), limit };
+            if !undeclared.remove(&task.handler) {
+                return Err(invalid("expected one of the worker's handlers, and each only once".into()));
+            }
+            if task.bytes() > TASK_BYTES_MAX {
+                return Err(invalid(format!("which has {} bytes; the limit is {TASK_BYTES_MAX}", task.bytes())));
+            }
+        }
+        at_most(Subject::SumOfTasks, self.task_bytes(), WORKER_TASKS_BYTES_MAX, " bytes")
+    }
+
+    fn task_bytes(&self) -> usize {
+        self.tasks.iter().map(Task::bytes).sum()
+    }
+
+    fn new_tasks(&self, jobs: &Jobs) -> usize {
+        self.tasks.iter().filter(|task| jobs.tasks.get(&task.key()).is_none()).count()
+    }
+
+    /// If a table would be full, evicts the handlers and tasks that have had no worker for a long time.
+    fn make_room(&self, jobs: &mut Jobs, now: SteadyTime) -> Result<(), WorkerRefusal> {
+        if self.check_room(jobs).is_ok() {
+            return Ok(());
+        }
+        let old = jobs.workers.handlers.iter().filter(|(_, seen_ms)| now - **seen_ms > HANDLER_TTL_MS);
         for name in Vec::from_iter(old.map(|(name, _)| name.clone())) {
-            known.remove(&name);
-            ledger.refund(ResourceKind::RegisteredHandlers, &name);
+            jobs.forget_handler(&name);
+        }
+        self.check_room(jobs)
+    }
+
+    fn check_room(&self, jobs: &Jobs) -> Result<(), WorkerRefusal> {
+        let handlers =
+            jobs.workers.handlers.len() + self.handlers.iter().filter(|name| !jobs.has_handler(name)).count();
+        if handlers > HANDLERS_MAX {
+            return Err(WorkerRefusal::TooManyHandlers(handlers));
+        }
+        let tasks = jobs.tasks.len() + self.new_tasks(jobs);
+        if tasks > TASKS_MAX {
+            return Err(WorkerRefusal::TooManyTasks(tasks));
+        }
+        Ok(())
+    }
+
+    fn record_queues(&self, jobs: &mut Jobs) {
+        let queues = BTreeMap::from_iter(self.tasks.iter().map(|task| (task.handler.clone(), task.queue.clone())));
+        let table = &mut jobs.workers.task_queues;
+        if queues.is_empty() {
+            table.remove(&self.worker);
+        } else if table.get(&self.worker) != Some(&queues) {
+            table.insert(self.worker.clone(), queues);
         }
     }
-    if size(known) > HANDLERS_MAX {
-        return Err(WorkerRefusal::TooManyHandlers(size(known)));
-    }
-    for name in names {
-        if known.get(name).is_none() {
-            ledger.charge(payer, ResourceKind::RegisteredHandlers, name, name.len());
-        }
-        known.insert(name.clone(), now);
-    }
-    Ok(())
 }
 
 #[cfg(test)]
@@ -121,7 +173,12 @@ mod tests {
 
     fn register(log: &mut TestLog, worker: &str, gpus: u32) -> Reply {
         let labels = [("gpu".into(), gpus)].into();
-        log.apply(Op::Register(Register { worker: worker.into(), handlers: vec!["h".into()], labels, stopping: false }))
+        log.apply(Op::Register(Register {
+            worker: worker.into(),
+            handlers: vec!["h".into()],
+            labels,
+            ..Register::default()
+        }))
     }
 
     #[test]

@@ -8,7 +8,7 @@ use raftdeck_types::{
 
 use super::job_op::JobOp;
 use crate::{
-    job::event::JobEvent,
+    job::{Job, event::JobEvent},
     limits::{LEASES_MAX, RETRY_MS_MAX},
     state::{
         Jobs,
@@ -21,6 +21,8 @@ pub struct Release {
     pub leases: Vec<Lease>,
     /// How long the jobs wait before they are available again. 0 is a release, and anything else a snooze.
     pub delay_ms: Millis,
+    /// Why the jobs' arguments do not fit the worker's function. If set, `delay_ms` has no effect.
+    pub misfit: Option<String>,
 }
 
 impl JobOp for Release {
@@ -37,11 +39,11 @@ impl JobOp for Release {
     }
 
     fn weight_bytes(&self) -> usize {
-        16 * self.leases.len()
+        (16 + self.misfit.as_ref().map_or(0, String::len)) * self.leases.len()
     }
 
     fn apply(&self, jobs: &mut Jobs, at: At, events: &mut Vec<JobEvent>) -> Self::Reply {
-        let released: Vec<_> = self.leases.iter().map(|lease| jobs.release(*lease, self.delay_ms, at)).collect();
+        let released: Vec<_> = self.leases.iter().map(|lease| jobs.release(*lease, self, at)).collect();
         let span = settled_span(self.leases.iter().map(|lease| lease.job), &released);
         events.extend(span.map(|jobs| JobEvent::Released { jobs }));
         released
@@ -49,10 +51,14 @@ impl JobOp for Release {
 }
 
 impl Jobs {
-    fn release(&mut self, lease: Lease, delay_ms: Millis, at: At) -> Result<Settled, LeaseRefusal> {
+    fn release(&mut self, lease: Lease, release: &Release, at: At) -> Result<Settled, LeaseRefusal> {
         match self.check(lease)? {
             Check::Live => {
-                let state = self.change(lease.job, at, |job| job.release(delay_ms, at)).state;
+                let change = |job: &mut Job| match &release.misfit {
+                    Some(misfit) => job.give_back(misfit, at),
+                    None => job.release(release.delay_ms, at),
+                };
+                let state = self.change(lease.job, at, change).state;
                 Ok(Settled { state, repeated: false })
             }
             Check::Settled(_) => Err(self.stale(lease)),
@@ -67,7 +73,7 @@ mod tests {
     use crate::tests::*;
 
     fn release(log: &mut TestLog, lease: Lease) -> Result<Settled, LeaseRefusal> {
-        match log.apply(Op::Release(Release { leases: vec![lease], delay_ms: Millis::ZERO })) {
+        match log.apply(Op::Release(Release { leases: vec![lease], delay_ms: Millis::ZERO, misfit: None })) {
             Reply::Released(released) => released[0],
             other => panic!("{other:?}"),
         }

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use raftdeck_state_machine::{At, Feature};
+use raftdeck_state_machine::{At, Feature, digest};
 use raftdeck_types::{
     JobId, JobState, Name, Subject,
     validation::{Invalid, at_least_one, at_most},
@@ -34,6 +34,8 @@ pub struct Submit {
     pub read: Option<Readings>,
     /// Set if the jobs are lines of an import. There may then be no jobs.
     pub import: Option<Box<ImportStep>>,
+    /// The node has filled in the options of the tasks that were declared up to this log index. This is not logged.
+    pub declared_through: Option<u64>,
 }
 
 /// Why a submit was refused. None of its jobs are created.
@@ -123,7 +125,16 @@ impl Submit {
     }
 
     pub fn with_options(jobs: Vec<(NewJob, Vec<JobOption>)>) -> Submit {
-        Submit { jobs, read: None, import: None }
+        Submit { jobs, read: None, import: None, declared_through: None }
+    }
+
+    /// Returns a digest of the jobs as they were sent, if the node has filled in any options.
+    pub(crate) fn digest_before_filling(&self) -> Option<u64> {
+        if !self.options().any(|option| matches!(option, JobOption::Requested(_))) {
+            return None;
+        }
+        let jobs = Vec::from_iter(self.each().map(|(job, options)| (job.digest(options), &job.idempotency_key)));
+        Some(digest(&(jobs, &self.import)))
     }
 }
 

@@ -38,6 +38,7 @@ footprint!(
         rotations,
         rewinds,
         imports,
+        tasks,
         ledger,
         changed,
         deleted,
@@ -74,7 +75,9 @@ impl Jobs {
     pub fn held_by_workers(&self, op: &Op) -> Option<u64> {
         match op {
             Op::Claim(_) => Some(self.counts.total.get(JobState::Running) * JOB_BYTES),
-            Op::Register(register) if register.grows(self) => Some(self.workers.table.heap_bytes()),
+            Op::Register(register) if register.grows(self) => {
+                Some(self.workers.table.heap_bytes() + self.tasks.heap_bytes())
+            }
             _ => None,
         }
     }
@@ -97,7 +100,7 @@ impl Jobs {
             ("conditions of blocked jobs", self.blocked.heap_bytes()),
             ("results of parents", self.results.heap_bytes()),
             ("schedules", self.schedules.heap_bytes()),
-            ("workers", self.workers.heap_bytes()),
+            ("workers and their tasks", self.workers.heap_bytes() + self.tasks.heap_bytes()),
         ];
         let (what, bytes) = parts.into_iter().max_by_key(|(_, bytes)| *bytes)?;
         Some(format!("{what} hold {}", size::format(bytes)))

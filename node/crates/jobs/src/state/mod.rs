@@ -33,6 +33,7 @@ pub(crate) mod results;
 pub(crate) mod shares;
 pub(crate) mod statistics;
 mod table_shares;
+pub(crate) mod tasks;
 pub(crate) mod time_rewinds;
 pub(crate) mod unique;
 pub(crate) mod withdrawn;
@@ -125,6 +126,7 @@ pub struct Jobs {
     pub(crate) rotations: Rotations,
     pub(crate) rewinds: Rewinds,
     pub(crate) imports: Tracked<imports::ImportTable>,
+    pub(crate) tasks: Tracked<tasks::TaskTable>,
     pub(crate) ledger: Ledger,
     pub(crate) backpressure: Backpressure,
     /// Jobs that changed since the last [`Jobs::take_changed`].
@@ -179,6 +181,7 @@ impl Jobs {
             rotations: Rotations::default(),
             rewinds: Rewinds::default(),
             imports: Tracked::default(),
+            tasks: Tracked::default(),
             ledger: Ledger::default(),
             backpressure: Backpressure::default(),
             changed: BTreeSet::new(),

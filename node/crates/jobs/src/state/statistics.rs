@@ -346,7 +346,7 @@ mod tests {
         log.submit(job());
         let waiting_since_ms = Some(log.machine.now());
         let released = log.running(job());
-        log.apply(Op::Release(Release { leases: vec![released], delay_ms: Millis::ZERO }));
+        log.apply(Op::Release(Release { leases: vec![released], delay_ms: Millis::ZERO, misfit: None }));
         let expected = HandlerStatistics {
             handler: "h".into(),
             since_ms: log.machine.now() - SPAN_MIN_MS,

@@ -18,7 +18,7 @@ use super::{
     Jobs,
     ledger::{Ledger, ResourceKind, user_of_worker},
 };
-use crate::{job::Job, limits::WORKER_TTL_MS};
+use crate::{Claim, job::Job, limits::WORKER_TTL_MS};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Worker {
@@ -57,9 +57,25 @@ impl Table for HandlerTable {
     type Value = SteadyTime;
 }
 
+/// For each registered worker that has tasks, the queue that it has declared for each of them.
+#[derive(Clone, Debug)]
+pub(crate) struct TaskQueueTable;
+
+impl Table for TaskQueueTable {
+    const NAME: &'static str = "task_queues";
+    type Key = Name;
+    type Value = BTreeMap<Name, Name>;
+
+    fn heap_bytes(queues: &BTreeMap<Name, Name>) -> u64 {
+        let names: u64 = queues.iter().map(|(handler, queue)| handler.heap_bytes() + queue.heap_bytes()).sum();
+        tree_bytes::<(Name, Name)>(queues.len()) + names
+    }
+}
+
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Workers {
     pub(crate) table: Tracked<WorkerTable>,
+    pub(crate) task_queues: Tracked<TaskQueueTable>,
     pub(crate) handlers: Tracked<HandlerTable>,
     /// The workers by the time of their last registration.
     by_age: Set<(SteadyTime, Name)>,
@@ -67,7 +83,7 @@ pub(crate) struct Workers {
     running: Map<Name, u32>,
 }
 
-footprint!(Workers { table, handlers, by_age, running });
+footprint!(Workers { table, task_queues, handlers, by_age, running });
 
 /// Returns the bytes that a registration is charged for its handlers and labels.
 pub(crate) fn list_bytes(handlers: &[Name], labels: &BTreeMap<Name, u32>) -> usize {
@@ -111,6 +127,14 @@ impl Workers {
         takes_jobs && needs.all(|label| self.free(name, label) > 0)
     }
 
+    /// Returns the only queue from which a claim takes the jobs of a handler, if there is one.
+    pub(crate) fn only_queue(&self, claim: &Claim, handler: &str) -> Option<&Name> {
+        if !claim.queues.is_empty() && !claim.terms.as_declared {
+            return None;
+        }
+        self.task_queues.get(&claim.worker)?.get(handler)
+    }
+
     /// Returns a worker's remaining capacity for a label.
     pub(crate) fn free(&self, name: &str, label: &str) -> u32 {
         match self.table.get(name).and_then(|worker| worker.labels.get(label)) {
@@ -146,6 +170,7 @@ impl Workers {
         while self.due_ms().is_some_and(|due_ms| due_ms <= now)
             && let Some((_, name)) = self.by_age.pop_first()
         {
+            self.task_queues.remove(&name);
             if let Some(worker) = self.table.remove(&name) {
                 worker.count(&name, -1, ledger);
                 if let Some(mut start) = statistics.overall.starts.get_mut(&name) {
@@ -193,6 +218,11 @@ impl Jobs {
     pub fn presence_of(&self, worker: &str) -> Presence {
         let remembered = || self.last_start_of(worker).map_or(Presence::Unregistered, |start| start.presence);
         self.workers.table.get(worker).map_or_else(remembered, Worker::presence)
+    }
+
+    /// Returns the queue for which a registered worker has declared a task.
+    pub fn queue_of_task(&self, worker: &str, handler: &str) -> Option<&Name> {
+        self.workers.task_queues.get(worker)?.get(handler)
     }
 
     pub fn is_worker_quiet(&self, worker: &str) -> bool {

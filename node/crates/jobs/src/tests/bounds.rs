@@ -41,6 +41,7 @@ fn extreme_numbers_do_not_overflow() {
         max_jobs: u32::MAX,
         lease_ms: Millis::MAX,
         round_robin: false,
+        terms: Default::default(),
     });
     assert_eq!(log.apply(op), Reply::Claimed(vec![]));
     let lease = log.claim();

@@ -20,6 +20,7 @@ mod scheduled;
 mod sessions;
 mod shares;
 pub(crate) mod tables;
+mod tasks;
 mod turns;
 mod twins;
 mod unique_keys;
@@ -28,11 +29,11 @@ mod workers_model;
 
 pub(crate) use crate::{
     Ack, Acks, Backoff, Call, Cancel, CancelOutcome, CancelRefusal, CatchUp, ChangeJob, ChangeRefusal, ChangeSchedule,
-    Claim, ClaimedJob, ClockChange, Command, Cron, Delete, Failure, Failures, Fire, Heartbeat, HistoryKind, IfExists,
-    IfFailed, Job, JobChange, JobId, JobOption, JobState, Jobs, Lease, LeaseRefusal, LeaseToken, LimitsOutcome,
-    LimitsRefusal, Machine, Name, NewJob, Op, Overlap, PauseOutcome, PauseQueue, PauseRefusal, Progress, Purge,
-    QueueLimits, Quiet, Rate, Readings, Register, Release, Renewed, Reply, Report, ReportRefusal, Requeue, Retry,
-    RetryOutcome, RetryRefusal, RunOutcome, RunRefusal, RunSchedule, Schedule, ScheduleChange, ScheduleOutcome,
+    Claim, ClaimTerms, ClaimedJob, ClockChange, Command, Cron, Delete, Failure, Failures, Fire, ForgetTask, Heartbeat,
+    HistoryKind, IfExists, IfFailed, Job, JobChange, JobId, JobOption, JobState, Jobs, Lease, LeaseRefusal, LeaseToken,
+    LimitsOutcome, LimitsRefusal, Machine, Name, NewJob, Op, Overlap, PauseOutcome, PauseQueue, PauseRefusal, Progress,
+    Purge, QueueLimits, Quiet, Rate, Readings, Register, Release, Renewed, Reply, Report, ReportRefusal, Requeue,
+    Retry, RetryOutcome, RetryRefusal, RunOutcome, RunRefusal, RunSchedule, Schedule, ScheduleChange, ScheduleOutcome,
     ScheduleRefusal, SendEvent, SessionCall, SessionId, SessionRefusal, SetLimits, SetSchedule, Settled, Submit,
     SubmitRefusal, Submitted, Unique, Until, WorkerRefusal, Zone, limits::*, validate_bulk,
 };
@@ -132,6 +133,7 @@ impl TestLog {
             max_jobs,
             lease_ms: Millis(30_000),
             round_robin: false,
+            terms: Default::default(),
         }));
         let Reply::Claimed(jobs) = reply else { panic!("not the reply to a claim") };
         jobs
@@ -325,6 +327,7 @@ pub(crate) fn claim_of(queues: &[Name], handlers: &[Name]) -> Claim {
         max_jobs: 1,
         lease_ms: Millis(30_000),
         round_robin: false,
+        terms: Default::default(),
     }
 }
 

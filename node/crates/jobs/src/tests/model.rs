@@ -29,6 +29,8 @@ pub(crate) struct Model {
     pub(crate) limits_set: LimitsModel,
     /// The last registration of each worker, whether it is quiet, and when it is forgotten.
     pub(super) workers: Vec<(Register, bool, u64)>,
+    /// The name and the queue of each declared task.
+    pub(super) tasks: std::collections::BTreeSet<(Name, Name)>,
 }
 
 /// Round-robin claims that agree in these fields continue where the last of them left off.
@@ -140,6 +142,7 @@ impl Model {
             options,
             limits_set: LimitsModel::default(),
             workers: Vec::new(),
+            tasks: Default::default(),
         }
     }
 
@@ -316,7 +319,8 @@ impl Model {
             }
             Op::Retry(Retry { job, record: None, .. }) => Reply::Retried(self.retry(*job)),
             Op::PauseQueue(PauseQueue { queue, paused }) => Reply::QueuePaused(self.pause(queue, *paused)),
-            Op::Release(Release { leases, delay_ms }) => {
+            Op::ForgetTask(forget) => Reply::TaskForgotten { changed: self.forget_task(forget) },
+            Op::Release(Release { leases, delay_ms, misfit: _ }) => {
                 Reply::Released(leases.iter().map(|&lease| self.release(lease, delay_ms.0)).collect())
             }
             Op::SetSchedule(request) => Reply::Scheduled(self.set_schedule(request)),
@@ -502,7 +506,10 @@ impl Model {
     fn next_to_claim(&self, claim: &Claim) -> Option<&ModelJob> {
         let Claim { worker, queues, handlers, .. } = claim;
         let fits = |row: &&ModelJob| {
-            row.is_claimable(queues, handlers, &self.paused) && self.may_start(row) && self.can_run(worker, row)
+            row.is_claimable(queues, handlers, &self.paused)
+                && self.may_start(row)
+                && self.can_run(worker, row)
+                && self.is_of_declared_queue(claim, row)
         };
         let fitting: Vec<&ModelJob> = self.jobs.iter().filter(fits).collect();
         let first_of_queue = |of: &&ModelJob| {
@@ -549,7 +556,8 @@ impl Model {
             row.state = JobState::Running;
             row.attempt += 1;
             let (token, deadline_ms) = (LeaseToken(index), self.now_ms + lease_ms.0);
-            let timeout_at_ms = row.new.timeout_ms.map(|timeout_ms| self.now_ms + timeout_ms.0);
+            let enforced_ms = if claim.terms.reports_timeouts { None } else { row.new.timeout_ms };
+            let timeout_at_ms = enforced_ms.map(|timeout_ms| self.now_ms + timeout_ms.0);
             row.lease = Some(RowLease { worker: worker.clone(), token, deadline_ms, timeout_at_ms });
             claimed.push(ClaimedJob {
                 absent: None,

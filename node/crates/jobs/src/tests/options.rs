@@ -77,7 +77,7 @@ fn a_snoozed_job_keeps_its_attempts_and_its_place_in_its_key() {
     let mut log = TestLog::new();
     let jobs = [(); 2].map(|()| log.submit_with(job(), vec![JobOption::Key("k".into())]).unwrap().id);
     let leases = vec![log.claim()];
-    log.apply(Op::Release(Release { leases, delay_ms: Millis(100) }));
+    log.apply(Op::Release(Release { leases, delay_ms: Millis(100), misfit: None }));
     assert_eq!(log.claim_from(&[], &["h"], 1), []);
     log.wait(100).tick();
     assert_eq!((log.claim().job, log.job(jobs[0]).attempt), (jobs[0], 1));

@@ -162,14 +162,26 @@ fn action() -> impl Strategy<Value = Action> {
     let picks = || (0..6_usize, prop::bool::weighted(0.1)).prop_map(|(back, forged)| Pick { back, forged });
     let worker = || select(vec!["w1", "w1", "w2"]).prop_map(Name::from);
     let handlers = prop_oneof![Just(vec!["f".into(), "g".into()]), words(&["f", "g", "none"])];
-    let claim = (worker(), words(&["a", "b", "none"]), handlers, 0..4_u32, lease_ms(), any::<bool>()).prop_map(
-        |(worker, queues, handlers, max_jobs, lease_ms, round_robin)| {
-            Op::Claim(Claim { worker, queues, handlers, max_jobs, lease_ms: Millis(lease_ms), round_robin })
+    let terms =
+        any::<(bool, bool)>().prop_map(|(as_declared, reports_timeouts)| ClaimTerms { as_declared, reports_timeouts });
+    let claim = (worker(), words(&["a", "b", "none"]), handlers, 0..4_u32, lease_ms(), any::<bool>(), terms).prop_map(
+        |(worker, queues, handlers, max_jobs, lease_ms, round_robin, terms)| {
+            Op::Claim(Claim { worker, queues, handlers, max_jobs, lease_ms: Millis(lease_ms), round_robin, terms })
         },
     );
-    let register = (worker(), 0..3_u32, prop::bool::weighted(0.1)).prop_map(|(worker, gpus, stopping)| {
-        Op::Register(Register { worker, handlers: vec!["f".into()], labels: [("gpu".into(), gpus)].into(), stopping })
-    });
+    let queue = || select(vec!["a", "b"]).prop_map(Name::from);
+    let task = queue().prop_map(|queue| crate::Task { handler: "f".into(), queue, ..Default::default() });
+    let register =
+        (worker(), 0..3_u32, prop::bool::weighted(0.1), vec(task, 0..2)).prop_map(|(worker, gpus, stopping, tasks)| {
+            Op::Register(Register {
+                worker,
+                handlers: vec!["f".into()],
+                labels: [("gpu".into(), gpus)].into(),
+                stopping,
+                tasks,
+            })
+        });
+    let forget = queue().prop_map(|queue| Op::ForgetTask(ForgetTask { handler: "f".into(), queue }));
     let quiet = (worker(), any::<bool>()).prop_map(|(worker, quiet)| Op::Quiet(Quiet { worker, quiet }));
     let change = (0..12_u64, select(vec![JobChange::Suspend, JobChange::Unsuspend, JobChange::Terminate]))
         .prop_map(|(job, change)| Op::ChangeJob(ChangeJob { job: JobId(job), change }));
@@ -182,7 +194,7 @@ fn action() -> impl Strategy<Value = Action> {
         10 => vec((new_job(), options()), 0..4).prop_map(Action::SubmitWith),
         1 => select(vec!["e", "d"]).prop_map(Action::SendEvent),
         2 => (select(vec!["a", "b"]), queue_limits()).prop_map(|(queue, limits)| Action::SetLimits(queue, limits)),
-        20 => prop_oneof![12 => claim, 3 => register, 1 => quiet, 4 => change].prop_map(Action::Op),
+        20 => prop_oneof![12 => claim, 3 => register, 1 => quiet, 1 => forget, 4 => change].prop_map(Action::Op),
         2 => (picks(), 1..500_u64).prop_map(|(pick, delay_ms)| Action::Snooze(pick, delay_ms)),
         3 => (picks(), select(vec!["s", "t"]), 0..3_u8).prop_map(|(pick, name, value)| Action::Report(pick, name, value)),
         2 => (vec(picks(), 0..3), lease_ms()).prop_map(|(picks, lease_ms)| Action::Heartbeat { picks, lease_ms }),
@@ -420,7 +432,7 @@ impl Bench {
             }
             Action::Op(op) => op,
             Action::Snooze(pick, delay_ms) => {
-                Op::Release(Release { leases: vec![self.pick(pick)], delay_ms: Millis(delay_ms) })
+                Op::Release(Release { leases: vec![self.pick(pick)], delay_ms: Millis(delay_ms), misfit: None })
             }
             Action::Report(pick, name, value) => {
                 let progress = Progress { steps: [(name.into(), vec![value].into())].into(), ..Progress::default() };
@@ -453,6 +465,7 @@ impl Bench {
             Action::Release(picks) => Op::Release(Release {
                 leases: picks.into_iter().map(|pick| self.pick(pick)).collect(),
                 delay_ms: Millis::ZERO,
+                misfit: None,
             }),
             Action::Cancel(job) => Op::Cancel(Cancel { job: JobId(job) }),
             Action::Retry(job) => Op::Retry(Retry::of(JobId(job))),
@@ -737,6 +750,8 @@ fn hash_from_scratch(tables: &Tables, meta: Meta) -> u64 {
         sum::<BTreeMap<u8, u64>>(tables, "turns"),
         sum::<Worker>(tables, "workers"),
         sum::<u64>(tables, "handlers"),
+        sum::<crate::Declaration>(tables, "tasks"),
+        sum::<BTreeMap<Name, Name>>(tables, "task_queues"),
         sum::<u64>(tables, "skipped_time"),
         sum::<Bytes>(tables, "parent_results"),
         sum::<Name>(tables, "rotations"),

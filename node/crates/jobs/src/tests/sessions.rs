@@ -17,6 +17,7 @@ fn claim(max_jobs: u32) -> Op {
         max_jobs,
         lease_ms: Millis(30_000),
         round_robin: false,
+        terms: Default::default(),
     })
 }
 

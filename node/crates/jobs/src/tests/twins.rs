@@ -41,7 +41,7 @@ fn draw(jobs: &Jobs, below: &mut impl FnMut(u64) -> u64) -> Op {
             let log = (0..below(12)).map(|line| format!("{line} {text}")).collect();
             Op::Report(Report { lease, progress: Box::new(Progress { log, ..Progress::default() }) })
         }
-        (14, Some(lease)) => Op::Release(Release { leases: vec![lease], delay_ms: Millis::ZERO }),
+        (14, Some(lease)) => Op::Release(Release { leases: vec![lease], delay_ms: Millis::ZERO, misfit: None }),
         (15, Some(Lease { job, token })) => Op::Ack(Acks { acks: vec![Ack::new(job, token, text.into())] }),
         _ => Op::Claim(Claim { round_robin: below(2) == 0, ..claim_of(&[], &["h".into()]) }),
     }

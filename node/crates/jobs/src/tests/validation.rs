@@ -9,8 +9,16 @@ use crate::DecodeError;
 fn operations_on_leases_have_limits() {
     let claim = |handlers: &[&str], max_jobs, lease_ms| {
         let handlers = handlers.iter().map(|&handler| handler.into()).collect();
-        Op::Claim(Claim { worker: "w".into(), queues: vec![], handlers, max_jobs, lease_ms, round_robin: false })
-            .validate()
+        Op::Claim(Claim {
+            worker: "w".into(),
+            queues: vec![],
+            handlers,
+            max_jobs,
+            lease_ms,
+            round_robin: false,
+            terms: Default::default(),
+        })
+        .validate()
     };
     assert_eq!(claim(&["h"], 1, Millis(30_000)), Ok(()));
     assert_eq!(message(claim(&[], 1, Millis(30_000))), "list of handlers is empty, at least one is needed");
@@ -44,6 +52,7 @@ fn a_decoded_command_equals_the_encoded_one() {
             max_jobs: 3,
             lease_ms: Millis(4),
             round_robin: false,
+            terms: Default::default(),
         }),
         Op::Heartbeat(Heartbeat { leases: vec![Lease { job: job_id, token }], lease_ms: Millis(5) }),
         Op::Ack(Acks { acks: vec![Ack::new(job_id, token, Bytes::from_static(b"out"))] }),
@@ -129,6 +138,7 @@ fn a_claim_never_follows_a_failure_in_the_same_entry() {
         max_jobs: 1,
         lease_ms: Millis(1),
         round_robin: false,
+        terms: Default::default(),
     });
     let failure = Failure {
         job: JobId(1),
@@ -145,7 +155,7 @@ fn a_claim_never_follows_a_failure_in_the_same_entry() {
         command.calls.push(Call::of(op.clone()));
     }
     assert!(!command.can_append(&claim), "after a fail");
-    let release = Op::Release(Release { leases: vec![], delay_ms: Millis::ZERO });
+    let release = Op::Release(Release { leases: vec![], delay_ms: Millis::ZERO, misfit: None });
     assert!(!Command::of(Stamp(1), release, None).can_append(&claim), "after a release");
     for alone in [Op::Tick, Op::OPEN_SESSION] {
         assert!(!command.can_append(&alone), "{alone:?} joins others");

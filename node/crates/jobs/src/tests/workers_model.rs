@@ -24,7 +24,22 @@ impl Model {
         let quiet = self.workers.iter().any(|(old, quiet, _)| old.worker == new.worker && *quiet && !old.stopping);
         self.workers.retain(|(old, _, _)| old.worker != new.worker);
         self.workers.push((new.clone(), quiet, self.now_ms + WORKER_TTL_MS.0));
+        if !new.stopping {
+            self.tasks.extend(new.tasks.iter().map(|task| (task.handler.clone(), task.queue.clone())));
+        }
         quiet
+    }
+
+    pub(super) fn forget_task(&mut self, ForgetTask { handler, queue }: &ForgetTask) -> bool {
+        self.tasks.remove(&(handler.clone(), queue.clone()))
+    }
+
+    pub(super) fn is_of_declared_queue(&self, claim: &Claim, row: &ModelJob) -> bool {
+        let registrations = self.workers.iter().filter(|(known, _, _)| known.worker == claim.worker);
+        let declared =
+            registrations.flat_map(|(known, _, _)| &known.tasks).find(|task| task.handler == row.new.handler);
+        let names_queues = !claim.queues.is_empty() && !claim.terms.as_declared;
+        names_queues || declared.is_none_or(|task| task.queue == row.new.queue)
     }
 
     pub(super) fn quiet(&mut self, Quiet { worker, quiet }: &Quiet) -> Result<bool, WorkerRefusal> {

@@ -39,6 +39,7 @@ pub(super) fn format(call: &Call<GroupOp>) -> LogFormat {
         GroupOp::Jobs(raftdeck_jobs::Op::Submit(submit)) if submit.import.is_some() => {
             raftdeck_state_machine::Feature::Imports.since()
         }
+        GroupOp::Jobs(raftdeck_jobs::Op::ForgetTask(_)) => raftdeck_state_machine::Feature::Tasks.since(),
         GroupOp::Jobs(_)
         | GroupOp::Keys(_)
         | GroupOp::Users(_)

@@ -28,6 +28,7 @@ fn claim(handler: &str) -> Call {
         max_jobs: 1,
         lease_ms: Millis(60_000),
         round_robin: false,
+        terms: Default::default(),
     }))
 }
 

@@ -41,7 +41,7 @@ const UNREADABLE_DELAY_MS: Millis = Millis(5_000);
 /// Returns the operation that releases claimed jobs whose input is corrupt, without using up an attempt.
 pub fn release_unreadable<'a>(jobs: impl IntoIterator<Item = &'a ClaimedJob>) -> Op {
     let leases = jobs.into_iter().map(|job| Lease { job: job.id, token: job.token }).collect();
-    Op::Release(Release { leases, delay_ms: UNREADABLE_DELAY_MS })
+    Op::Release(Release { leases, delay_ms: UNREADABLE_DELAY_MS, misfit: None })
 }
 
 /// The corrupt records of this replica, and the queued tasks that repair them or serve peers.

@@ -85,7 +85,12 @@ pub(crate) const DIMENSIONS: &[Dimension] = &[
         grow: messages_between_groups,
     },
     Dimension { name: "locks of submits", tables: &["lock_readings"], usual: 100, grow: locks_of_submits },
-    Dimension { name: "workers", tables: &["workers", "handlers", "rotations"], usual: 100, grow: workers },
+    Dimension {
+        name: "workers",
+        tables: &["workers", "handlers", "rotations", "tasks", "task_queues"],
+        usual: 100,
+        grow: workers,
+    },
     Dimension {
         name: "schedules",
         tables: &["schedules", "schedule_states", "schedule_fires", "schedule_runs"],
@@ -280,7 +285,13 @@ fn workers(log: &mut Log, size: usize) {
     for number in 0..size {
         let handlers = vec!["h".into(), long_name(number)];
         let labels = [(name(number), 1)].into();
-        log.apply(Op::Register(Register { worker: name(number), handlers, labels, stopping: false }));
+        let tasks = vec![raftdeck_jobs::Task {
+            handler: long_name(number),
+            queue: name(number),
+            options: vec![0; 40].into(),
+            ..Default::default()
+        }];
+        log.apply(Op::Register(Register { worker: name(number), handlers, labels, stopping: false, tasks }));
         log.claim(Claim { worker: name(number), round_robin: true, ..claim(1) });
     }
 }

@@ -40,6 +40,7 @@ pub(crate) fn claim(max_jobs: usize) -> Claim {
         max_jobs: max_jobs as u32,
         lease_ms: Millis(HOUR_MS),
         round_robin: false,
+        terms: Default::default(),
     }
 }
 

@@ -23,7 +23,13 @@ pub(crate) fn measure(log: &mut Log) -> Vec<(&'static str, u64)> {
     });
     step("a registration", |log| {
         let labels = [("gpu".into(), 0)].into();
-        log.apply(Op::Register(Register { worker: "w".into(), handlers: vec!["h".into()], labels, stopping: false }));
+        log.apply(Op::Register(Register {
+            worker: "w".into(),
+            handlers: vec!["h".into()],
+            labels,
+            stopping: false,
+            tasks: Vec::new(),
+        }));
     });
     step("the decisions of a leader", decide);
     step("a claim and its ack", |log| log.finish(1));

@@ -56,6 +56,7 @@ fn claim(queue: &str) -> Proposal {
         max_jobs: 1,
         lease_ms: Millis(60_000),
         round_robin: false,
+        terms: Default::default(),
     }))
 }
 

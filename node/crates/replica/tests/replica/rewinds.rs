@@ -87,6 +87,7 @@ impl Log {
             max_jobs: 1,
             lease_ms: Millis(DAY_MS),
             round_robin: false,
+            terms: Default::default(),
         };
         match self.apply(Op::Claim(claim)) {
             group::Reply::Jobs(Reply::Claimed(mut jobs)) => jobs.pop(),

@@ -255,6 +255,7 @@ fn shares(jobs: &[(&str, usize)], claimed_queues: [&str; 4]) -> [usize; 4] {
             max_jobs: 8,
             lease_ms: Millis(10_000),
             round_robin: false,
+            terms: Default::default(),
         };
         let proposal = Proposal { wait: Some(Duration::from_millis(1)), ..Proposal::of(Op::Claim(claim)) };
         host.scheduler.request(ticket, proposal.into()).unwrap();

@@ -162,6 +162,7 @@ impl CrossGroupWorkload {
                         max_jobs,
                         lease_ms: Millis(1_000),
                         round_robin: false,
+                        terms: Default::default(),
                     }),
                     Purpose::Other,
                 )

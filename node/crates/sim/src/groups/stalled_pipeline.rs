@@ -163,6 +163,7 @@ impl<'a> PipelineRun<'a> {
             max_jobs: 4,
             lease_ms: Millis(LEASE_MS),
             round_robin: false,
+            terms: Default::default(),
         };
         match self.ask(&Op::Claim(claim))? {
             Reply::Claimed(jobs) => Ok(jobs),

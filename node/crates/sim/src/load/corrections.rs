@@ -129,6 +129,7 @@ fn draw(jobs: &Jobs, rng: &mut StdRng) -> Op {
             max_jobs: 1,
             lease_ms: Millis(1_500),
             round_robin: false,
+            terms: Default::default(),
         }),
     }
 }

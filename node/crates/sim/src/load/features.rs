@@ -9,9 +9,10 @@ use std::{
 };
 
 use raftdeck_jobs::{
-    ChangeJob, ChangeSchedule, Claim, Condition, Free, FreeCursor, Heartbeat, HistoryKind, IfExists, IfFailed, Job,
-    JobChange, JobId, JobOption, JobState, Jobs, Lease, Name, NewJob, Op, QueueLimits, Quiet, Register, Reply,
-    ResourceKind, ScheduleChange, SendEvent, SetLimits, SetShare, Share, Submit, Unique, Until,
+    ChangeJob, ChangeSchedule, Claim, ClaimTerms, Condition, ForgetTask, Free, FreeCursor, Heartbeat, HistoryKind,
+    IfExists, IfFailed, Job, JobChange, JobId, JobOption, JobState, Jobs, Lease, Name, NewJob, Op, QueueLimits, Quiet,
+    Register, Release, Reply, ResourceKind, ScheduleChange, SendEvent, SetLimits, SetShare, Share, Submit, Task,
+    Unique, Until,
 };
 use raftdeck_raft::NodeId;
 use raftdeck_replica::group::{Applied, Machine, Ticket};
@@ -27,6 +28,8 @@ use crate::{
 
 /// The queue and the handler of this client's jobs.
 const QUEUE: &str = "featured";
+/// Some workers declare their task for this queue instead.
+const OTHER_QUEUE: &str = "elsewhere";
 const EVENT: &str = "go";
 const LABEL: &str = "gpu";
 const USERS: [&str; 2] = ["ann", "bob"];
@@ -47,6 +50,8 @@ pub(super) struct Features {
     /// The workers that were told to be quiet (to take no more jobs), each with the index of that entry. They stay
     /// quiet for good.
     quiet: BTreeMap<Name, u64>,
+    /// The entry of each worker's last registration.
+    registered: BTreeMap<Name, u64>,
     /// The index of the entry that paused the current schedule.
     paused: Option<u64>,
     /// The index of the last entry that sent the event.
@@ -89,14 +94,15 @@ impl Features {
             Some(Lease { job: job.id, token: lease.token })
         });
         let round_robin = rng.random_bool(0.5);
+        let terms = ClaimTerms { as_declared: true, reports_timeouts: rng.random_bool(0.5) };
         let claim = |worker| {
             let queues = vec![QUEUE.into()];
             let handlers = vec![QUEUE.into()];
-            Op::Claim(Claim { worker, queues, handlers, max_jobs: 3, lease_ms: Millis(1_500), round_robin })
+            Op::Claim(Claim { worker, queues, handlers, max_jobs: 3, lease_ms: Millis(1_500), round_robin, terms })
         };
         let is_limited = jobs.queue_limits(QUEUE) != QueueLimits::default();
         // The first operation always sets the queue's limit, which `check` relies on.
-        let op = match (if is_limited { rng.random_range(0..26) } else { 0 }, own_jobs().choose(rng)) {
+        let op = match (if is_limited { rng.random_range(0..28) } else { 0 }, own_jobs().choose(rng)) {
             (0, _) => {
                 let limits = QueueLimits { running: Some(rng.random_range(2..=RUNNING_MAX)), ..QueueLimits::default() };
                 Op::SetLimits(SetLimits { queue: QUEUE.into(), limits })
@@ -124,9 +130,11 @@ impl Features {
                 Op::Quiet(Quiet { worker, quiet: true })
             }
             (16..18, _) => {
-                let handlers = vec![format!("{UNDECLARED}-known").into()];
+                let handlers = vec![format!("{UNDECLARED}-known").into(), QUEUE.into()];
+                let queue = if self.worker % 4 == 3 { OTHER_QUEUE } else { QUEUE };
+                let tasks = vec![Task { handler: QUEUE.into(), queue: queue.into(), ..Task::default() }];
                 let labels = [(LABEL.into(), 1)].into();
-                Op::Register(Register { worker, handlers, labels, stopping: false })
+                Op::Register(Register { worker, handlers, labels, stopping: false, tasks })
             }
             (18, _) => {
                 let handler =
@@ -144,6 +152,12 @@ impl Features {
             (22..26, _) => {
                 let share = Share { memory_bytes: None, jobs: Some(rng.random_range(1..=SHARE_MAX)) };
                 Op::SetShare(SetShare { user: USERS[0].into(), share })
+            }
+            (26, _) => Op::ForgetTask(ForgetTask { handler: QUEUE.into(), queue: OTHER_QUEUE.into() }),
+            (27, _) => {
+                let leases = first_user_leases.take(1).collect();
+                let release = Release { leases, delay_ms: Millis(1_000), misfit: Some("unknown argument".into()) };
+                return (Op::Release(release), Some(USERS[0]));
             }
             _ => self.draw_for_schedule(jobs, rng),
         };
@@ -186,6 +200,14 @@ impl Features {
             |invariant| Err(Violation::Feature { invariant, evidence: format!("{op} by {user:?} got {applied:?}") });
         match (&op, &applied.reply) {
             (Op::Quiet(quiet), Reply::Worker(Ok(true))) => _ = self.quiet.insert(quiet.worker.clone(), applied.index.0),
+            (Op::Register(register), Reply::Worker(Ok(_))) => {
+                self.registered.insert(register.worker.clone(), applied.index.0);
+            }
+            (Op::Release(_), Reply::Released(settled))
+                if settled.iter().flatten().any(|job| job.state == JobState::Discarded) =>
+            {
+                return broken("a job whose arguments do not fit waits for another worker");
+            }
             (Op::SendEvent(_), Reply::EventSent { .. }) => self.event_index = self.event_index.max(applied.index.0),
             (Op::ChangeSchedule(change), Reply::Scheduled(Ok(_))) if change.name == self.schedule_name() => {
                 self.paused.get_or_insert(applied.index.0);
@@ -211,6 +233,14 @@ impl Features {
             _ => {}
         }
         Ok(())
+    }
+
+    /// Returns the entry by which a worker had declared its task for this queue, if that still holds.
+    fn declared_at(&self, jobs: &Jobs, worker: &str, queue: &str) -> Option<u64> {
+        let is_declared = jobs.queue_of_task(worker, QUEUE).is_some_and(|declared| declared == queue);
+        // A registration that is still on its way may be the one that has declared the task.
+        let is_pending = self.pending.values().any(|(op, _)| matches!(op, Op::Register(new) if new.worker == worker));
+        if is_declared && !is_pending { self.registered.get(worker).copied() } else { None }
     }
 
     /// Checks the invariants. On failure, returns the broken invariant and the job that shows it.
@@ -276,6 +306,9 @@ impl Features {
                 let is_quiet =
                     is_known && self.quiet.get(&lease.worker).is_some_and(|index| lease.token > jobs.token_at(*index));
                 invariant("a quiet worker gets no job", !is_quiet)?;
+                let declared_at = self.declared_at(jobs, &lease.worker, OTHER_QUEUE);
+                let is_of_other_queue = declared_at.is_some_and(|index| lease.token > jobs.token_at(index));
+                invariant("a worker takes a task only from the queue that it declares", !is_of_other_queue)?;
             }
         }
         Ok(())

@@ -195,6 +195,7 @@ impl Workload {
                 max_jobs: rng.random_range(1..4),
                 lease_ms: Millis(rng.random_range(1_000..LEASE_MS_MAX)),
                 round_robin: false,
+                terms: Default::default(),
             }),
             (6..9, Some((job, token))) => Op::Ack(Acks { acks: vec![Ack::new(job, token, result_of(job))] }),
             (9, Some((job, token))) => {
@@ -207,7 +208,7 @@ impl Workload {
             }
             (11, Some((job, token))) => {
                 let delay_ms = if rng.random_bool(0.5) { 0 } else { 300 };
-                Op::Release(Release { leases: vec![Lease { job, token }], delay_ms: Millis(delay_ms) })
+                Op::Release(Release { leases: vec![Lease { job, token }], delay_ms: Millis(delay_ms), misfit: None })
             }
             (12.., Some((job, token))) => Op::Fail(Failures {
                 failures: vec![Failure {

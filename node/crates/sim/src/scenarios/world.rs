@@ -143,6 +143,7 @@ impl Simulated {
                     max_jobs: 1,
                     lease_ms: Millis(*lease_ms),
                     round_robin: false,
+                    terms: Default::default(),
                 });
                 let claimed_by = self.cluster.request(node, claim)?;
                 self.workers.insert(client.clone(), Worker { claimed_by, lease: None });

@@ -85,6 +85,7 @@ fn run_jobs(host: &mut Host, payloads: &[Bytes]) {
             max_jobs: BATCH as u32,
             lease_ms: Millis(60_000),
             round_robin: false,
+            terms: Default::default(),
         };
         apply(host, Op::Claim(claim));
         let token = LeaseToken(host.last_entry());

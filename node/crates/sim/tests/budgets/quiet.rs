@@ -47,6 +47,7 @@ fn run_job(cluster: &mut Cluster, leader: NodeId, job: JobId) {
         max_jobs: 1,
         lease_ms: Millis(30_000),
         round_robin: false,
+        terms: Default::default(),
     };
     cluster.wait(leader, Op::Claim(claim), None, 1_000).unwrap();
     let jobs = vec![NewJob { handler: "echo".into(), ..NewJob::default() }];

@@ -1,21 +1,27 @@
 //! Validates operations from callers that do not name a group, and hands them to [`raftdeck_cross_group::fan_out`].
 
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex},
+};
+
 use futures_util::future::BoxFuture;
 use raftdeck_cross_group::fan_out;
 use raftdeck_jobs::{Op, SessionId};
 use raftdeck_shared::{
     groups::GROUPS_HEADER,
     operations::OperationRequest as _,
-    wire::{answer::Outcome, call::Request},
+    tasks::{self, Declarations},
+    wire::{TasksRequest, answer::Outcome, call::Request},
 };
 use raftdeck_state_machine::SessionOwner;
-use tonic::Status;
+use tonic::{Code, Status};
 
 use super::forward::Forwarder;
 use crate::{
     access::Caller,
     api::{
-        call::{PendingWrite, peer_error::to_status},
+        call::peer_error::{is_not_done, to_status},
         jobs::operations,
     },
 };
@@ -41,21 +47,90 @@ impl Forwarder {
             if session.is_some_and(|call| !SessionId(call.id).is_shared()) {
                 return Err(self.router.session_without_group());
             }
-            let _quota = self.check(&mut request, caller)?;
             // `turn` picks the partition for jobs that may go to any of them.
             let turn = self.router.turn(session);
-            let outcome = fan_out::execute(self, caller, request, turn).await;
-            outcome.map_err(|error| without_group_count(to_status(error)))
+            if !tasks::may_move(tasks::new_jobs(&mut request)) {
+                return self.execute_as(request, &Declarations::default(), turn, caller).await;
+            }
+            // This node may have no replica of a group with jobs, so it asks for the declarations when those that it
+            // knows lead to a refusal.
+            let known = self.known_tasks.of(caller);
+            let outcome = self.execute_as(request.clone(), &known, turn, caller).await;
+            if !outcome
+                .as_ref()
+                .is_err_and(|status| matches!(status.code(), Code::InvalidArgument | Code::PermissionDenied))
+            {
+                return outcome;
+            }
+            match self.declarations(caller).await {
+                Ok(current) if current != *known => {
+                    let current = self.known_tasks.keep(caller, current);
+                    self.execute_as(request, &current, turn, caller).await
+                }
+                Err(status) if is_not_done(&status) => Err(status),
+                Ok(_) | Err(_) => outcome,
+            }
         })
     }
 
-    /// Validates the whole request before any group executes a part. Also restricts a claim to the caller's queues.
-    fn check(&self, request: &mut Request, caller: &Caller) -> Result<PendingWrite, Status> {
-        let (prepared, _) = operations::prepare_call(self.router.first(), request.clone(), caller)?;
-        if let (Request::Claim(claim), Op::Claim(confined)) = (request, prepared.proposal.op) {
+    async fn execute_as(
+        &self,
+        mut request: Request,
+        declarations: &Declarations,
+        turn: usize,
+        caller: &Caller,
+    ) -> Result<Outcome, Status> {
+        // Validate the whole request before any group executes a part.
+        let mut filled = declarations.filled(request.clone());
+        let (prepared, _) = operations::prepare_call(self.router.first(), filled.clone(), caller)?;
+        let _quota = prepared.write;
+        // A claim has been restricted to the caller's queues.
+        if let (Request::Claim(claim), Op::Claim(confined)) = (&mut request, prepared.proposal.op) {
             claim.queues = confined.queues.iter().map(ToString::to_string).collect();
+            claim.as_declared = confined.terms.as_declared;
+            filled = request.clone();
         }
-        Ok(prepared.write)
+        let outcome = fan_out::execute(self, caller, request, &filled, turn).await;
+        outcome.map_err(|error| without_group_count(to_status(error)))
+    }
+
+    /// Reads the declarations of the caller's queues.
+    pub(crate) async fn declarations(&self, caller: &Caller) -> Result<Declarations, Status> {
+        let mut tasks = Vec::new();
+        let mut request = TasksRequest::default();
+        loop {
+            let page = match self.tasks(&request, caller).await {
+                // During an upgrade, there are no declarations yet.
+                Err(status) if status.code() == Code::Unimplemented => return Ok(Declarations::default()),
+                page => page?,
+            };
+            tasks.extend(page.tasks);
+            if page.next.is_empty() {
+                return Ok(Declarations::from_iter(tasks));
+            }
+            request.after = page.next;
+        }
+    }
+}
+
+/// The declarations that this node last read for each user. They only choose the group to try first.
+#[derive(Debug, Default)]
+pub(super) struct KnownTasks(Mutex<BTreeMap<Option<Arc<str>>, Arc<Declarations>>>);
+
+impl KnownTasks {
+    fn of(&self, caller: &Caller) -> Arc<Declarations> {
+        self.0.lock().expect("no holder panics").get(&Self::key(caller)).cloned().unwrap_or_default()
+    }
+
+    fn keep(&self, caller: &Caller, declarations: Declarations) -> Arc<Declarations> {
+        let declarations = Arc::new(declarations);
+        self.0.lock().expect("no holder panics").insert(Self::key(caller), Arc::clone(&declarations));
+        declarations
+    }
+
+    /// All users who may use every queue see the same declarations.
+    fn key(caller: &Caller) -> Option<Arc<str>> {
+        caller.principal.queues().and(caller.principal.user().cloned())
     }
 }
 

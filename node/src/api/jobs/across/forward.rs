@@ -16,6 +16,7 @@ use raftdeck_shared::{
 };
 use tonic::Status;
 
+use super::fan_out::KnownTasks;
 use crate::{
     access::Caller,
     api::{
@@ -33,11 +34,12 @@ pub(crate) struct Forwarder {
     pub(crate) router: Router,
     pub(super) volatile_state: Arc<VolatileState>,
     pub(super) page_ends: Arc<PageEnds>,
+    pub(super) known_tasks: Arc<KnownTasks>,
 }
 
 impl Forwarder {
     pub(crate) fn new(router: Router) -> Forwarder {
-        Forwarder { router, volatile_state: Arc::default(), page_ends: Arc::default() }
+        Forwarder { router, volatile_state: Arc::default(), page_ends: Arc::default(), known_tasks: Arc::default() }
     }
 
     /// Returns a [`Leader`] for the local replica of a group. It does not check that this node is actually the leader.

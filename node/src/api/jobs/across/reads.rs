@@ -16,7 +16,11 @@ use raftdeck_shared::{
 use tonic::{Code, Status};
 
 use super::forward::Forwarder;
-use crate::{access::Caller, net::transport::Timeouts};
+use crate::{
+    access::Caller,
+    api::{call::peer_error::is_not_done, jobs::tasks},
+    net::transport::Timeouts,
+};
 
 impl Forwarder {
     pub(crate) async fn get(&self, request: wire::GetRequest, caller: &Caller) -> Result<wire::GetReply, Status> {
@@ -46,6 +50,22 @@ impl Forwarder {
             sum.changed.extend(next.changed);
         };
         self.read_all(Method::Imports, request, caller, add).await
+    }
+
+    /// Every group with queues has the declarations, so the first answer counts.
+    pub(crate) async fn tasks(
+        &self,
+        request: &wire::TasksRequest,
+        caller: &Caller,
+    ) -> Result<wire::TasksReply, Status> {
+        let mut failure = None;
+        for group in tasks::groups_to_ask(self.router.count()) {
+            match self.read_in(group, Method::Tasks, request, caller).await {
+                Err(status) if is_not_done(&status) => failure = Some(status),
+                reply => return reply,
+            }
+        }
+        Err(failure.expect("a group has queues"))
     }
 
     /// Reads one schedule, or all if the name is empty.

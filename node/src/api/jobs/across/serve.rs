@@ -32,7 +32,7 @@ use crate::{
     access::Caller,
     api::{
         call::peer_error::{is_not_done, to_status},
-        jobs::{check, imports, leader::Leader, search::page},
+        jobs::{check, imports, leader::Leader, search::page, tasks},
     },
 };
 
@@ -76,6 +76,7 @@ async fn serve(leader: &Leader, request: wire::ForwardRequest, caller: &Caller) 
         }
         Method::CheckJobs => check::in_group(group, message(bytes)?, caller).await?.encode_to_vec(),
         Method::Imports => imports::in_group(group, message(bytes)?, caller).await?.encode_to_vec(),
+        Method::Tasks => tasks::in_group(group, message(bytes)?, caller).await?.encode_to_vec(),
         Method::Get => leader.read_job(message(bytes)?, caller).await?.encode_to_vec(),
         Method::List => Box::pin(page::list(group, &message(bytes)?, caller)).await?.encode_to_vec(),
         Method::Limits => group.read_limits(message(bytes)?, caller).await?.encode_to_vec(),
@@ -92,6 +93,7 @@ fn path_of_read(method: Method) -> Option<&'static str> {
         Method::AwaitJobs => Some("/raftdeck.v1.Jobs/AwaitJobs"),
         Method::CheckJobs => Some("/raftdeck.v1.Jobs/CheckJobs"),
         Method::Imports => Some("/raftdeck.v1.Jobs/Imports"),
+        Method::Tasks => Some("/raftdeck.v1.Jobs/Tasks"),
         Method::Get => Some("/raftdeck.v1.Jobs/Get"),
         Method::List => Some("/raftdeck.v1.Jobs/List"),
         Method::Limits => Some("/raftdeck.v1.Jobs/Limits"),

@@ -65,6 +65,12 @@ impl SelectedRows<'_> {
         Ok(name.clone())
     }
 
+    /// Returns the name and the queue of a task.
+    pub fn task(&self) -> Result<(String, String), Failure> {
+        let [ObjectId::Task { name, queue }] = &self.objects[..] else { return Err(self.expected("one task")) };
+        Ok((name.clone(), queue.clone()))
+    }
+
     pub fn worker(&self) -> Result<String, Failure> {
         let [ObjectId::Worker(name)] = &self.objects[..] else { return Err(self.expected("one worker")) };
         Ok(name.clone())

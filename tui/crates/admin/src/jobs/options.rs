@@ -4,24 +4,28 @@ use std::time::Duration;
 
 use clap::{Args, builder::NonEmptyStringValueParser};
 use raftdeck_jobs::{IfExists, IfFailed, limits};
-use raftdeck_shared::wire::{After, NewJob, Unique};
+use raftdeck_shared::{
+    client::Client,
+    tasks::{self, Declarations},
+    wire::{After, NewJob, Unique},
+};
 use raftdeck_text::{ms, values};
 
 use super::named::GivenArgs;
-use crate::failure::Failure;
+use crate::{connect::CALL_TIMEOUT, failure::Failure};
 
 #[derive(Clone, Debug, Args)]
 #[command(group = clap::ArgGroup::new("parents").multiple(true))]
 pub(crate) struct JobArgs {
-    /// Queue of the job
-    #[arg(long, default_value = "default")]
-    queue: String,
-    /// Priority: 0 runs first, 9 last
-    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(0..=i64::from(limits::PRIORITY_MAX)))]
-    priority: u8,
-    /// Discard the job after this many failed attempts
-    #[arg(long, value_name = "N", default_value_t = 25)]
-    max_attempts: u32,
+    /// Queue of the job; a declared task supplies this and the other options that you leave out [default: default]
+    #[arg(long)]
+    queue: Option<String>,
+    /// Priority: 0 runs first, 9 last [default: 5]
+    #[arg(long, value_parser = clap::value_parser!(u8).range(0..=i64::from(limits::PRIORITY_MAX)))]
+    priority: Option<u8>,
+    /// Discard the job after this many failed attempts [default: 25]
+    #[arg(long, value_name = "N")]
+    max_attempts: Option<u32>,
     /// Fixed delay between attempts [default: increasing backoff]
     #[arg(long, value_name = "DURATION", value_parser = values::duration)]
     retry_delay: Option<Duration>,
@@ -86,9 +90,9 @@ impl JobArgs {
     pub(crate) fn job(&self, handler: &str, at_ms: Option<u64>) -> Result<NewJob, Failure> {
         let job = NewJob {
             handler: handler.to_owned(),
-            queue: self.queue.clone(),
-            priority: Some(self.priority.into()),
-            max_attempts: Some(self.max_attempts),
+            queue: self.queue.clone().unwrap_or_default(),
+            priority: self.priority.map(u32::from),
+            max_attempts: self.max_attempts,
             timeout_ms: self.timeout.map(ms),
             retry_delay_ms: self.retry_delay.map(ms),
             run_at_ms: at_ms,
@@ -104,6 +108,8 @@ impl JobArgs {
             suspended: self.suspended,
             allow_unknown_handler: self.allow_unknown_handler,
             retry_of: 0,
+            is_task: false,
+            unset: if self.delay == Some(Duration::ZERO) { vec!["delay_ms".into()] } else { Vec::new() },
             // The caller fills these in if its command supports them.
             payload: Default::default(),
             idempotency_key: String::new(),
@@ -127,6 +133,48 @@ impl JobArgs {
         let until = if self.unique_for.is_some() { String::new() } else { self.unique_until.clone() };
         Some(Unique { key, until, period_ms: self.unique_for.map_or(0, ms), if_exists: self.if_exists.as_str().into() })
     }
+}
+
+pub(crate) async fn read_declarations(client: &Client) -> Result<Declarations, Failure> {
+    Ok(Declarations::from_iter(client.tasks(CALL_TIMEOUT).await?))
+}
+
+/// Returns a job as a node would store it, for a preview.
+pub(crate) fn as_stored(mut job: NewJob, declarations: &Declarations) -> Result<NewJob, Failure> {
+    declarations.fill(&mut job, None)?;
+    let default = raftdeck_jobs::NewJob::default();
+    if job.queue.is_empty() {
+        job.queue = default.queue.into();
+    }
+    job.priority.get_or_insert(default.priority.into());
+    job.max_attempts.get_or_insert(default.max_attempts);
+    Ok(job)
+}
+
+/// Returns the options of a job by their names on the command line, each with its value if it is set.
+pub(crate) fn settings(job: &NewJob) -> [(&'static str, Option<String>); 17] {
+    let unique = job.unique.clone().unwrap_or_default();
+    let duration = |ms| values::format_duration(Duration::from_millis(ms));
+    let text = |text: &str| (!text.is_empty()).then(|| text.to_owned());
+    [
+        ("priority", job.priority.map(|priority| priority.to_string())),
+        ("max-attempts", job.max_attempts.map(|attempts| attempts.to_string())),
+        ("timeout", job.timeout_ms.map(duration)),
+        ("expires", job.expires_ms.map(duration)),
+        ("key", text(&job.key)),
+        ("weight", job.weight.map(|weight| weight.to_string())),
+        ("retry-delay", job.retry_delay_ms.map(duration)),
+        ("delay", (job.delay_ms > 0).then(|| duration(job.delay_ms))),
+        ("batch", text(&job.batch)),
+        ("after-batch", text(&Vec::from_iter(job.after.iter().map(|after| &*after.batch)).join(","))),
+        ("after-event", text(&job.events.join(","))),
+        ("suspended", job.suspended.then(|| "set".to_owned())),
+        ("unique", text(&unique.key)),
+        ("unique-until", text(&unique.until).filter(|until| until == "started")),
+        ("unique-for", (unique.period_ms > 0).then(|| duration(unique.period_ms))),
+        ("if-exists", text(&unique.if_exists)),
+        ("needs", text(&job.needs.join(","))),
+    ]
 }
 
 /// Refuses a job that expires before it is due. The node would too, but a dry run does not reach it.
@@ -177,6 +225,9 @@ pub(crate) fn merge_job(given: &GivenArgs, mut new: NewJob, old: NewJob) -> Resu
             (Some(new), Some(old)) => Some(merge_unique(given, new, old)),
             (new, old) => new.or(old),
         },
+        // The old job already has what its task declared, so what it lacks must stay absent.
+        unset: if given.has("handler") { new.unset } else { tasks::OPTIONS.map(String::from).into() },
+        is_task: false,
         // A schedule cannot have these.
         run_at_ms: None,
         idempotency_key: String::new(),

@@ -29,6 +29,7 @@ use raftdeck_shared::{
     moment,
     plain::plain,
     query::error_line,
+    tasks::Declarations,
     wire::{self, Fence, Job, NewJob, Submitted},
 };
 use raftdeck_text::{BytesField, excerpt, values};
@@ -38,7 +39,7 @@ use super::{
     by_id::JobReport,
     import::Import,
     named::GivenArgs,
-    options::JobArgs,
+    options::{JobArgs, as_stored, read_declarations},
     submission,
     text::{job_state, too_large},
 };
@@ -122,7 +123,7 @@ pub struct Submission {
     /// The files of each bulk request.
     bulks: Vec<Vec<PathBuf>>,
     /// The number of jobs waiting in the queue. Only read for a preview.
-    waiting: Option<u64>,
+    waiting: Option<(String, u64)>,
 }
 
 impl Submission {
@@ -191,13 +192,13 @@ impl Change for Submit {
             Jobs::OfArguments(submission) => submission,
             Jobs::Imported(import) => return Ok((facts.clone(), import.preview())),
         };
-        let Some(waiting) = submission.waiting else { return Ok((facts.clone(), Preview::default())) };
+        let Some((queue, waiting)) = &submission.waiting else { return Ok((facts.clone(), Preview::default())) };
         let job = &submission.template;
         let to_node = self.node.as_ref().map(|node| format!(" to {node}, once")).unwrap_or_default();
         let jobs = values::count(submission.file_count().max(1), "job");
         let mut preview = Preview::new(
             format!("Submit {jobs} for handler {}{to_node}?", job.handler),
-            format!("queue {} has {waiting} waiting", job.queue),
+            format!("queue {queue} has {waiting} waiting"),
             format!("{jobs} more"),
         );
         if let Some(unique) = &job.unique {
@@ -224,9 +225,9 @@ fn fence(text: &str) -> Result<Fence, &'static str> {
     fence.ok_or("expected a lock and a token such as nightly:17")
 }
 
-/// Counts the queue's waiting jobs, and fails if the cluster could not accept the new job. This asks every node, so we
-/// only do it for a preview.
-async fn count_waiting(target: &Target, job: &NewJob, node: Option<&str>) -> Result<u64, Failure> {
+/// Returns the job's queue with its number of waiting jobs, and fails if the cluster could not accept the job. This asks
+/// every node, so we only do it for a preview.
+async fn count_waiting(target: &Target, job: &NewJob, node: Option<&str>) -> Result<(String, u64), Failure> {
     let snapshot = target.snapshot().await?;
     if let Some(node) = node
         && !snapshot.node(node)?.answers()
@@ -234,14 +235,22 @@ async fn count_waiting(target: &Target, job: &NewJob, node: Option<&str>) -> Res
         return Err(format!("{node} is not reachable").into());
     }
     let health = &snapshot.health;
-    let candidate_groups = GroupSet::of_new_job(job, health.groups().len())?;
+    let has_quorum = |id| health.group(id).is_some_and(|group| group.state < State::NoQuorum);
+    let declarations = if GroupSet::all(health.groups().len()).iter().any(has_quorum) {
+        read_declarations(&target.interactive_client()?).await?
+    } else {
+        Declarations::default()
+    };
+    let job = as_stored(job.clone(), &declarations)?;
+    let candidate_groups = GroupSet::of_new_job(&job, health.groups().len())?;
     // The job needs a quorum in at least one of the groups that could hold it. States are ordered from best to worst.
-    if !candidate_groups.iter().filter_map(|id| health.group(id)).any(|group| group.state < State::NoQuorum) {
+    if !candidate_groups.iter().any(has_quorum) {
         return Err(format!("queue {} cannot accept jobs: there is no quorum", job.queue).into());
     }
     let queues =
         queues::list::read(&Reader::of(target)?.with_snapshot(snapshot.clone().into()), usize::MAX).await?.found;
-    Ok(queues.iter().find(|queue| queue.name == job.queue).map_or(0, |queue| queue.sum().waiting()))
+    let waiting = queues.iter().find(|queue| queue.name == job.queue).map_or(0, |queue| queue.sum().waiting());
+    Ok((job.queue, waiting))
 }
 
 /// Submits the jobs and prints their ids. With `--wait`, prints how each job ended instead.

@@ -16,6 +16,10 @@ pub enum ObjectId {
     Queue(String),
     Schedule(String),
     Worker(String),
+    Task {
+        name: String,
+        queue: String,
+    },
     User(String),
     Token {
         user: String,

@@ -9,6 +9,7 @@ use raftdeck_jobs::{CatchUp, ClockChange, Overlap, ScheduleRefusal, Timing};
 use raftdeck_shared::{
     client::Client,
     plain::shown,
+    tasks::Declarations,
     wire::{self, SetScheduleRequest},
 };
 use raftdeck_text::{ms, values};
@@ -23,7 +24,7 @@ use crate::{
     failure::Failure,
     jobs::{
         named::GivenArgs,
-        options::{JobArgs, merge_job},
+        options::{self, JobArgs, as_stored, merge_job, read_declarations},
         submit::{payload, refuse_stdin},
     },
     list::row::Values,
@@ -168,6 +169,7 @@ fn merge(given: &GivenArgs, new: wire::Schedule, old: wire::Schedule) -> Result<
 pub struct AddFacts {
     payload: Bytes,
     stored: Option<ScheduleLookup>,
+    declarations: Declarations,
 }
 
 #[derive(Debug)]
@@ -207,7 +209,8 @@ impl Change for Add {
         } else {
             context.for_preview(lookup).await?
         };
-        Ok(AddFacts { payload, stored })
+        let declarations = if stored.is_some() { read_declarations(&client).await? } else { Declarations::default() };
+        Ok(AddFacts { payload, stored, declarations })
     }
 
     fn plan(&self, _: &Snapshot, facts: &Self::Facts) -> Result<(Self::Plan, Preview), Failure> {
@@ -217,7 +220,10 @@ impl Change for Add {
         let schedule = self.applied_to(old, facts.payload.clone())?;
         Timing::parse(&schedule.cron)?;
         let preview = match &facts.stored {
-            Some(stored) => self.preview(stored, &schedule)?,
+            Some(stored) => {
+                let job = as_stored(schedule.job.clone().unwrap_or_default(), &facts.declarations)?;
+                self.preview(stored, &wire::Schedule { job: Some(job), ..schedule.clone() })?
+            }
             None => Preview::default(),
         };
         Ok((AddPlan { schedule, is_merged, previewed }, preview))
@@ -250,10 +256,11 @@ fn omission(given: &GivenArgs, change: &Difference) -> Option<String> {
     let Some(new) = &change.new else {
         return Some(format!("{name} is left out, so the schedule loses it; --merge keeps it"));
     };
-    // The setting still has a value, which may be the default that clap declares for its option.
+    // The setting still has a value, which may be a default: that of its option, or one that the node fills in.
     let command = Add::augment_args(clap::Command::new("add"));
     let option = command.get_arguments().find(|option| option.get_long() == Some(name))?;
-    let is_default = option.get_default_values().iter().any(|default| default == new);
+    let is_filled_in = matches!(&**name, "queue" | "priority" | "max-attempts");
+    let is_default = is_filled_in || option.get_default_values().iter().any(|default| default == new);
     (is_default && change.old.is_some() && !given.has(option.get_id().as_str()))
         .then(|| format!("{name} returns to its default"))
 }
@@ -261,10 +268,9 @@ fn omission(given: &GivenArgs, change: &Difference) -> Option<String> {
 /// Returns the settings of a schedule. A payload may be a secret, so only its presence is shown.
 fn settings(schedule: &wire::Schedule) -> Values<29> {
     let job = schedule.job.clone().unwrap_or_default();
-    let unique = job.unique.unwrap_or_default();
     let duration = |ms| values::format_duration(Duration::from_millis(ms));
     let text = |text: &str| (!text.is_empty()).then(|| text.to_owned());
-    [
+    let own = [
         ("cron", text(&schedule.cron)),
         ("time-zone", text(&schedule.time_zone).filter(|zone| zone != "UTC")),
         ("handler", text(&job.handler)),
@@ -277,24 +283,8 @@ fn settings(schedule: &wire::Schedule) -> Values<29> {
         ("jitter", (schedule.jitter_ms > 0).then(|| duration(schedule.jitter_ms))),
         ("start", schedule.start_ms.map(values::date_time)),
         ("end", schedule.end_ms.map(values::date_time)),
-        ("priority", job.priority.map(|priority| priority.to_string())),
-        ("max-attempts", job.max_attempts.map(|attempts| attempts.to_string())),
-        ("timeout", job.timeout_ms.map(duration)),
-        ("expires", job.expires_ms.map(duration)),
-        ("key", text(&job.key)),
-        ("weight", job.weight.map(|weight| weight.to_string())),
-        ("retry-delay", job.retry_delay_ms.map(duration)),
-        ("delay", (job.delay_ms > 0).then(|| duration(job.delay_ms))),
-        ("batch", text(&job.batch)),
-        ("after-batch", text(&Vec::from_iter(job.after.iter().map(|after| &*after.batch)).join(","))),
-        ("after-event", text(&job.events.join(","))),
-        ("suspended", job.suspended.then(|| "set".to_owned())),
-        ("unique", text(&unique.key)),
-        ("unique-until", text(&unique.until).filter(|until| until == "started")),
-        ("unique-for", (unique.period_ms > 0).then(|| duration(unique.period_ms))),
-        ("if-exists", text(&unique.if_exists)),
-        ("needs", text(&job.needs.join(","))),
-    ]
+    ];
+    [&own[..], &options::settings(&job)].concat().try_into().expect("a schedule has 29 settings")
 }
 
 /// Stores the schedule, then reads it back to report its next run times.

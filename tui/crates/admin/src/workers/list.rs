@@ -1,4 +1,4 @@
-//! `raftdeck workers` lists the workers that have registered.
+//! `raftdeck workers` lists the workers that have registered, and the tasks that they have declared.
 
 use clap::Args;
 use raftdeck_jobs::JobState;
@@ -9,6 +9,7 @@ use raftdeck_shared::{
 use raftdeck_text::{now_ms, tone::Tone};
 use serde::{Serialize, Serializer};
 
+use super::tasks::{Task, Tasks};
 use crate::{
     command::{Roles, roles},
     failure::Failure,
@@ -24,6 +25,7 @@ pub struct Workers {}
 #[derive(Debug, Serialize)]
 pub struct Report {
     pub workers: Vec<Worker>,
+    tasks: Vec<Task>,
     applied: u64,
 }
 
@@ -37,7 +39,13 @@ impl Resource for Workers {
         let read = reader
             .read_all_groups(|client, timeout| async move { client.workers(timeout).await }, WorkersReply::append)
             .await?;
+        let tasks = match (Tasks {}).read(reader).await {
+            // A node that is asked for the tasks waits in vain for a group without a leader.
+            Err(_) if !read.missing.is_empty() => Vec::new(),
+            tasks => tasks?.found.tasks,
+        };
         Ok(read.map(|reply| Report {
+            tasks,
             workers: reply.workers.into_iter().map(|worker| Worker::of(worker, now_ms())).collect(),
             applied: reply.applied,
         }))
@@ -48,10 +56,19 @@ impl Resource for Workers {
     }
 
     fn text(report: &Report, width: Option<usize>) -> String {
-        if report.workers.is_empty() {
-            return "no worker has registered; nodes run jobs too, but register only if they have labels".into();
+        let workers = if report.workers.is_empty() {
+            "no worker has registered; nodes run jobs too, but register only if they have labels".into()
+        } else {
+            table(Self::COLUMNS, width, &Self::rows(report))
+        };
+        if report.tasks.is_empty() {
+            return workers;
         }
-        table(Self::COLUMNS, width, &Self::rows(report))
+        format!(
+            "{}\n\n{}",
+            workers.trim_end(),
+            table(Tasks::COLUMNS, width, &Vec::from_iter(report.tasks.iter().map(Task::row)))
+        )
     }
 }
 

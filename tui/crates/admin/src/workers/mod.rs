@@ -1,4 +1,6 @@
-//! Workers: the `workers` list and the `quiet` command.
+//! Workers and their tasks: the `workers` list, and the commands `quiet` and `forget`.
 
+pub mod forget;
 pub mod list;
 pub mod quiet;
+pub mod tasks;

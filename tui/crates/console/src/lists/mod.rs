@@ -26,6 +26,7 @@ pub(crate) mod nodes;
 pub(crate) mod problems;
 pub(crate) mod queues;
 pub(crate) mod schedules;
+pub(crate) mod tasks;
 pub(crate) mod throttled;
 pub(crate) mod tokens;
 pub(crate) mod users;
@@ -44,6 +45,7 @@ pub(crate) static ALL: &[&List] = &[
     &limits::LIST,
     &throttled::LIST,
     &workers::LIST,
+    &tasks::LIST,
     &locks::LIST,
     &keys::LIST,
     &watches::LIST,

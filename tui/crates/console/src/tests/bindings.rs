@@ -145,10 +145,7 @@ fn the_submit_form_completes_handler_names() {
     console.press(KeyCode::Right);
     console.press(KeyCode::Tab);
     console.keys("hello quick k");
-    assert_eq!(
-        console.press(KeyCode::Enter),
-        [run(1, "submit echo 'hello quick k' --queue default --priority 5 --max-attempts 25")]
-    );
+    assert_eq!(console.press(KeyCode::Enter), [run(1, "submit echo 'hello quick k'")]);
     console.tell(Body::Output(CommandId(1), "job 313 submitted\n".into()));
     console.tell(Body::Done(CommandId(1), Ok(String::new())));
     assert_eq!((toast(&console), &events(&console)[..]), ("job 313 submitted", &["YOU submit echo".to_owned()][..]));

@@ -93,6 +93,10 @@ fn object(list: &str, action: &str, console: &TestConsole, number: usize, name: 
                 .row(),
             own,
         ),
+        "tasks" => {
+            let job = Some(wire::NewJob { handler: own.clone(), queue: "q".into(), ..Default::default() });
+            (workers::tasks::Task::of(wire::Task { job, ..Default::default() }).row(), own)
+        }
         "users" => (users::rows::user_row(&user), own),
         "tokens" => (users::tokens::Token::of_all(&[user])[0].row(), format!("t{id}")),
         "keys" => (

@@ -27,7 +27,7 @@ const EXAMPLES: &str = "submit echo; job 1 --output; cancel 1; retry 1; terminat
     cert client c --role viewer; user set u --role viewer; user disable u; user remove u; \
     token create u; token revoke u 1; keys get k; keys put k v; keys delete k; keys revoke 1f; keys watch k; heal n1; \
     config apply f; config address n1 --api h:1; \
-    share set u --jobs 1; share remove u; share free u";
+    forget t q; share set u --jobs 1; share remove u; share free u";
 
 #[test]
 fn every_verb_runs_or_says_why_not() {

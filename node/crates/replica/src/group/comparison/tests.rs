@@ -30,6 +30,7 @@ fn operations() -> Vec<GroupOp> {
         max_jobs: 1,
         lease_ms: Millis(60_000),
         round_robin: false,
+        terms: Default::default(),
     };
     let after = JobOption::After { job: JobId(1), if_failed: Default::default() };
     // A signal is stored only if one entry cannot bring it to all children.
@@ -65,6 +66,7 @@ fn operations() -> Vec<GroupOp> {
             handlers: vec!["h".into()],
             labels: BTreeMap::new(),
             stopping: false,
+            tasks: Vec::new(),
         }),
         JobOp::Purge(Purge { queue: None, state: None, older_than_ms: Millis::ZERO }),
         JobOp::OPEN_SESSION,
@@ -105,6 +107,7 @@ fn operations_of_teams() -> [JobOp; 4] {
             max_jobs: 1,
             lease_ms: Millis(60_000),
             round_robin: true,
+            terms: Default::default(),
         }),
         JobOp::SetLimits(SetLimits { queue: "default".into(), limits }),
         JobOp::SetShare(raftdeck_jobs::SetShare { user: "u".into(), share }),
@@ -145,7 +148,12 @@ fn the_same_entries_give_the_same_hashes_in_every_build_of_a_format() {
     let parent = machine.service().jobs.live().last().unwrap().id;
     let child = (NewJob::default(), vec![JobOption::After { job: parent, if_failed: Default::default() }]);
     let parents = Parents { results: [(parent, "r".into())].into(), ..Parents::default() };
-    let submit = Submit { jobs: vec![child], read: Some(Readings { parents, ..Readings::default() }), import: None };
+    let submit = Submit {
+        jobs: vec![child],
+        read: Some(Readings { parents, ..Readings::default() }),
+        import: None,
+        declared_through: None,
+    };
     machine.apply(machine.applied() + 1, &Command::of(Stamp::ZERO, JobOp::Submit(submit), None));
     let long = Put { key: "long".into(), value: vec![7; 1000].into(), ..Put::default() };
     while machine.service().keys.in_flight().is_some() {
@@ -191,6 +199,10 @@ fn the_same_entries_give_the_same_hashes_in_every_build_of_a_format() {
         let tick = Command::of(Stamp(Millis::DAY.times(days).0 + 5_000), JobOp::Tick, None);
         machine.apply(machine.applied() + 1, &Command { elapsed_ms: Some(Millis::ZERO), ..tick });
     }
+    let tasks = vec![raftdeck_jobs::Task { handler: "h".into(), queue: "a".into(), ..Default::default() }];
+    let register =
+        Register { worker: "w".into(), handlers: vec!["h".into()], labels: BTreeMap::new(), stopping: false, tasks };
+    machine.apply(machine.applied() + 1, &Command::of(Stamp::ZERO, JobOp::Register(register), None));
     machine.await_epoch(1);
     for changes in machine.take_changes().tables {
         unused.remove(changes.schema.table);

@@ -1,7 +1,7 @@
 //! Decides whether a request enters the log. Requests from every protocol go through this check, as do predictions.
 
 use raftdeck_raft::{Entry, Index, NodeId, RoleKind};
-use raftdeck_state_machine::{At, Operation as _, SESSION_TTL_MS, SessionCall};
+use raftdeck_state_machine::{At, Feature, Operation as _, SESSION_TTL_MS, SessionCall};
 use raftdeck_types::{LogTime, Millis, ReplicaTime};
 use serde::{Deserialize, Serialize};
 
@@ -38,12 +38,17 @@ impl Replica {
     pub(super) fn request(
         &mut self,
         ticket: Ticket,
-        call: Call,
+        mut call: Call,
         wait_ticks: u64,
         proposals: &mut Vec<ProposedEntry>,
         now: ReplicaTime,
         effects: &mut Effects,
     ) {
+        if let GroupOp::Jobs(op) = &mut call.op
+            && !matches!(self.support(Feature::Tasks.since()), Support::All)
+        {
+            op.leave_out_tasks();
+        }
         if self.handle_retry(ticket, &call, proposals, now, effects) {
             return;
         }
@@ -163,6 +168,11 @@ impl Replica {
     /// so it asks the caller to retry instead.
     fn check_handlers(&self, op: &GroupOp) -> Result<(), Refused> {
         let GroupOp::Jobs(op) = op else { return Ok(()) };
+        if let raftdeck_jobs::Op::Submit(submit) = op
+            && self.machine.service().jobs.has_missed_declaration(submit)
+        {
+            return Err(Refused::AskAgain("a worker has just declared the job's task".into()));
+        }
         match self.unknown_handler(op) {
             Some(_) if !self.has_applied_own_term() => {
                 Err(Refused::AskAgain("the new leader does not know all handlers yet".into()))

@@ -174,7 +174,15 @@ mod tests {
 
     fn claim(max_jobs: u32) -> Op {
         let (worker, handlers) = ("w".into(), vec!["h".into()]);
-        Op::Claim(Claim { worker, queues: Vec::new(), handlers, max_jobs, lease_ms: Millis(1_000), round_robin: false })
+        Op::Claim(Claim {
+            worker,
+            queues: Vec::new(),
+            handlers,
+            max_jobs,
+            lease_ms: Millis(1_000),
+            round_robin: false,
+            terms: Default::default(),
+        })
     }
 
     #[test]

@@ -25,8 +25,15 @@ impl Leader {
         let job = JobId(job);
         let queues = vec![self.node.machine.service().jobs.job(job).unwrap().queue.clone()];
         let handlers = vec!["echo".into()];
-        let claim =
-            Claim { worker: "w".into(), queues, handlers, max_jobs: 1, lease_ms: Millis::MINUTE, round_robin: false };
+        let claim = Claim {
+            worker: "w".into(),
+            queues,
+            handlers,
+            max_jobs: 1,
+            lease_ms: Millis::MINUTE,
+            round_robin: false,
+            terms: Default::default(),
+        };
         self.apply([Op::Claim(claim)]);
         let token = self.node.machine.service().jobs.token_at(self.node.machine.applied());
         let failure = Failure { job, token, error: "boom".into(), retry_after_ms: None, non_retryable: true };

@@ -163,6 +163,7 @@ fn a_job_whose_evicted_error_is_corrupt_gets_it_back_from_a_peer() {
                 max_jobs: 1,
                 lease_ms: Millis(1000),
                 round_robin: false,
+                terms: Default::default(),
             }),
         );
         let token = LeaseToken(node.machine.applied());

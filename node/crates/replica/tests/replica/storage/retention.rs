@@ -83,6 +83,7 @@ impl Leader {
             max_jobs: 1,
             lease_ms: Millis(60_000),
             round_robin: false,
+            terms: Default::default(),
         })]);
         let token = self.node.machine.service().jobs.token_at(self.node.machine.applied());
         self.apply([Op::Ack(Acks { acks: vec![Ack::new(JobId(job), token, "".into())] })]);

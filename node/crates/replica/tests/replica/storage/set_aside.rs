@@ -206,6 +206,7 @@ fn with_corrupt_jobs(is_compacted: bool) -> Home {
         max_jobs: 1,
         lease_ms: Millis(60_000),
         round_robin: false,
+        terms: Default::default(),
     };
     let mut jobs = vec![job; 10];
     jobs[1].handler = "other".into();

@@ -125,6 +125,7 @@ impl Client {
                     max_jobs: 10,
                     lease_ms: Millis(LEASE_MS),
                     round_robin: false,
+                    terms: Default::default(),
                 }),
             )?;
         }

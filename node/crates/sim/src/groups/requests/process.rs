@@ -156,6 +156,7 @@ fn proposal_of(request: &Request) -> Proposal {
                 max_jobs: request.max_jobs,
                 lease_ms: Millis(request.lease_ms),
                 round_robin: request.round_robin,
+                terms: Default::default(),
             };
             (Op::Claim(claim), request.session)
         }

@@ -12,7 +12,13 @@ use encoding_rs_io::{DecodeReaderBytes, DecodeReaderBytesBuilder};
 use prost::Message as _;
 use raftdeck_http::lines::{self, IMPORTED_LINE_BYTES_MAX, Line};
 use raftdeck_jobs::limits::{BULK_BYTES_MAX, BULK_JOBS_MAX, PAYLOAD_BYTES_MAX};
-use raftdeck_shared::{groups::GroupSet, ids::GroupId, plain::plain, system::host_name};
+use raftdeck_shared::{
+    groups::GroupSet,
+    ids::GroupId,
+    plain::plain,
+    system::host_name,
+    tasks::{self, Declarations},
+};
 use raftdeck_text::now_ms;
 
 use crate::{failure::Failure, jobs::text::too_large};
@@ -27,6 +33,8 @@ pub(super) struct Input {
     place: Option<u64>,
     file: Arc<File>,
     group_count: usize,
+    /// These decide the groups of the jobs that leave out their queues.
+    declarations: Arc<Declarations>,
     allows_unknown_handlers: bool,
 }
 
@@ -49,7 +57,12 @@ pub(super) fn digest_of(parts: &[&[u8]]) -> u64 {
 
 impl Input {
     /// Opens a regular file, or copies any other input to a temporary one.
-    pub(super) fn open(path: &Path, group_count: usize, allows_unknown_handlers: bool) -> Result<Input, Failure> {
+    pub(super) fn open(
+        path: &Path,
+        group_count: usize,
+        declarations: Declarations,
+        allows_unknown_handlers: bool,
+    ) -> Result<Input, Failure> {
         let is_stdin = path == "-";
         let name = if is_stdin { "stdin".into() } else { plain(&path.to_string_lossy()) };
         let spool = |from: &mut dyn io::Read| {
@@ -64,7 +77,7 @@ impl Input {
         };
         let file = Arc::new(file.with_context(|| format!("cannot read {name}"))?);
         let place = regular.map(|path| digest_of(&[host_name().as_bytes(), path.as_os_str().as_encoded_bytes()]));
-        Ok(Input { name, place, file, group_count, allows_unknown_handlers })
+        Ok(Input { name, place, file, group_count, declarations: Arc::new(declarations), allows_unknown_handlers })
     }
 
     /// Returns the id that each run of the same command gives its import. A pipe is known by its first line.
@@ -140,7 +153,13 @@ impl Bulks<'_> {
             None => digest_of(&[text.as_bytes()]),
         };
         // If several partitions may take the job, each run must choose the same one.
-        let groups = GroupSet::of_new_job(job, self.input.group_count)?;
+        // An export has all options of its job. The copy must not take a unique key that the job has released.
+        if line.origin.is_some() && self.input.declarations.has(&job.handler) {
+            job.unset = tasks::OPTIONS.map(String::from).into();
+        }
+        let mut filled = job.clone();
+        self.input.declarations.fill(&mut filled, None)?;
+        let groups = GroupSet::of_new_job(&filled, self.input.group_count)?;
         let group = groups.iter().nth(digest as usize % groups.iter().count()).expect("a job has a group");
         Ok(Item { number: self.line, line, group, digest })
     }
@@ -177,7 +196,7 @@ mod tests {
     fn read(bytes: &[u8]) -> Result<Vec<Vec<Item>>, Failure> {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, bytes).unwrap();
-        let input = Input { name: "in".into(), ..Input::open(file.path(), 1, false)? };
+        let input = Input { name: "in".into(), ..Input::open(file.path(), 1, Default::default(), false)? };
         let mut bulks = input.bulks()?;
         std::iter::from_fn(|| bulks.next_bulk().transpose()).collect()
     }

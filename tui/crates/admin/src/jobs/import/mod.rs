@@ -77,7 +77,9 @@ impl Import {
             return Err("the console does not import: run this in a shell".into());
         }
         let client = context.target()?.interactive_client()?;
-        let input = Input::open(path, client.group_count(CALL_TIMEOUT).await?, allows_unknown_handlers)?;
+        let group_count = client.group_count(CALL_TIMEOUT).await?;
+        let declarations = super::options::read_declarations(&client).await?;
+        let input = Input::open(path, group_count, declarations, allows_unknown_handlers)?;
         let start = Start::find(&input, &client.imports(Vec::new(), CALL_TIMEOUT).await?.unfinished, starts_over)?;
         let progress = ProgressLine::new(&context.out.caller);
         let mut checked = Checked::default();

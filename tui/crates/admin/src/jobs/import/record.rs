@@ -111,7 +111,7 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         let lines = payloads.chars().map(|payload| format!("{{\"handler\":\"h\",\"payload\":\"{payload}\"}}\n"));
         std::fs::write(&file, String::from_iter(lines)).unwrap();
-        Input::open(file.path(), 1, false).unwrap()
+        Input::open(file.path(), 1, Default::default(), false).unwrap()
     }
 
     fn stopped_after(payloads: &str, id: u64, complete: bool) -> [UnfinishedImport; 1] {

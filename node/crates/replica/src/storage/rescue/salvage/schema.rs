@@ -25,7 +25,7 @@ const FIRST_ROOT: u32 = 3;
 /// The tables that each release has added, newest first. A file from before that release lacks them, or has them after
 /// all others.
 const ADDED_TABLES: [&[&str]; 6] = [
-    &["kept_inputs", "jumps", "schedule_runs", "imports"],
+    &["kept_inputs", "jumps", "schedule_runs", "imports", "tasks", "task_queues"],
     &["rewinds", "removed_users"],
     &["user_certificates", "recorded_files", "hold", "epoch"],
     &["agreed_settings"],

@@ -122,6 +122,7 @@ pub(super) fn claim_of(queue: &str) -> Claim {
         max_jobs: 1,
         lease_ms: Millis(60_000),
         round_robin: false,
+        terms: Default::default(),
     }
 }
 

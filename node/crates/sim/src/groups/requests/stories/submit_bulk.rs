@@ -70,8 +70,9 @@ async fn new_bulk(client: &Client, queues: &[String], call: SessionCall) -> Subm
 
 async fn submit(client: &Client, bulk: &SubmitBulkRequest) -> Result<Vec<Submitted>, PeerError> {
     let call = bulk.clone().into_call();
-    let work =
-        move |host: Process| async move { fan_out::execute(&host, &host.users.authenticate(USER)?, call, 0).await };
+    let work = move |host: Process| async move {
+        fan_out::execute(&host, &host.users.authenticate(USER)?, call.clone(), &call, 0).await
+    };
     let outcome = client.processes.run(client.any_node().await, work).await?;
     Ok(SubmitBulkRequest::reply(outcome).unwrap_or_default().jobs)
 }
