@@ -1,10 +1,13 @@
 """Tests tasks, and what a worker gives them: hooks, delayed failures and named states."""
 
 import asyncio
+import json
+import logging
+import pickle
 import subprocess
 import sys
 import threading
-from contextlib import asynccontextmanager, contextmanager, suppress
+from contextlib import asynccontextmanager, contextmanager, nullcontext, suppress
 from dataclasses import dataclass
 from datetime import date, timedelta
 
@@ -12,7 +15,7 @@ import pytest
 from celery import Celery
 from freezegun import freeze_time
 from local_cluster import TIMEOUT, until
-from raftdeck import Client, Discard, JobFailed, NoResult, Retry, Snooze, Worker, current_job, keys_pb2, wire
+from raftdeck import Client, Discard, JobFailed, JobState, NoResult, Retry, Snooze, Worker, current_job, keys_pb2, wire
 from raftdeck.keeper import IfStuck
 from raftdeck.testing import TemporaryNode
 
@@ -51,8 +54,8 @@ def test_a_task_is_called_submitted_and_scheduled(node, worker):
     assert str(stored) == f"<job {first.id} completed, handler send, queue mail, attempt 1 of 5>"
     send.bind("1").schedule("yearly", "0 0 1 1 *", jitter=5)
     assert node.client.schedule("yearly").schedule.job.queue == "mail"
-    with pytest.raises(JobFailed, match="argument postcode"):
-        send.job(node.client.submit("send", {"postcode": 1}, max_attempts=1).id).result(TIMEOUT)
+    with pytest.raises(JobFailed, match="expected a JSON object"):
+        send.job(node.client.submit("send", "[]")).result(TIMEOUT)
     with pytest.raises(ValueError, match="unique"):
         send.options(unique="one").submit_bulk([send.bind("1"), send.bind("2")])
     with pytest.raises(ValueError, match="'send'"):
@@ -69,14 +72,94 @@ def test_a_wrong_result_does_not_repeat_the_work(node, worker):
         wrong.submit().result(TIMEOUT)
 
 
-def test_a_job_of_newer_code_waits_for_a_worker_that_can_run_it(node, worker):
-    @worker.task()
+def test_a_job_of_newer_code_waits_for_a_worker_that_can_run_it(node, worker, caplog):
+    entered = []
+    worker.around_job(lambda job: entered.append(job) or nullcontext())
+
+    @worker.task(max_attempts=1)
     def mail(order: int) -> None: ...
 
     node.run(worker)
-    job = node.client.submit("mail", {"order": 1, "language": "de"}, retry_delay=3600, allow_unknown_handler=True)
-    until(lambda: "no argument 'language'" in node.client.get(job.id).error)
-    assert node.client.get(job.id).state == "retryable"
+    job = node.client.submit("mail", {"order": 1, "language": "de"})
+    until(lambda: "no argument 'language'" in node.client.get(job).error)
+    assert not entered and any("is given back" in message for message in caplog.messages)
+
+    newer = Worker(node.client)
+    newer.task("mail", max_attempts=1)(lambda order, language: language)
+    node.run(newer)
+    done = node.client.wait(job, TIMEOUT)
+    assert (done.result, done.attempt) == (b'"de"', 1)
+
+
+def test_a_failed_pipeline_raises_its_first_failure(node, worker):
+    @worker.task()
+    def step(declines: bool) -> None:
+        if declines:
+            raise Discard("card declined")
+
+    first = step.options(batch="charges").submit(True)
+    after_batch = step.options(after={"batch": "charges"}).submit(False)
+    last = step.options(after={"job": step.options(after=[first]).submit(False)}).submit(False)
+    node.run(worker)
+    for job in (first, after_batch, last):
+        with pytest.raises(JobFailed, match="card declined") as raised:
+            job.result(TIMEOUT)
+        failure = pickle.loads(pickle.dumps(raised.value))
+        assert (failure.job_id, failure.cause.id, failure.error) == (job.id, first.id, "card declined")
+    assert (failure.state, failure.cause.state) == ("cancelled", "discarded")
+
+    node.client.delete(first)
+    with pytest.raises(JobFailed, match=f"for the outcome of job {first.id}"):
+        last.result(TIMEOUT)
+
+
+def test_the_client_takes_the_job_of_a_task_for_its_id(node, worker):
+    client = node.client
+    job = worker.task("idle")(lambda: None).submit()
+    assert client.suspend(job).state == wire.JOB_STATE_SUSPENDED
+    assert client.unsuspend(job).state == wire.JOB_STATE_AVAILABLE
+    assert client.cancel(job).state == wire.JOB_STATE_CANCELLED
+    assert client.retry(job).changed and client.terminate(job)
+    assert client.wait(job, TIMEOUT) == client.get(job)
+    assert job.id not in [earlier.id for earlier in client.jobs(before=job)]
+    assert client.delete(job) == []
+
+
+def test_a_state_is_its_name():
+    for name, number in wire.JobState.items():
+        state, word = JobState(number), name.removeprefix("JOB_STATE_").lower()
+        assert state == word and state == number and state != number + 1 and int(state) == number
+        assert state in {word} and word in {state} and json.dumps(state) == f'"{word}"' and f"{state}" == word
+        assert wire.Job(state=int(state)).state == state
+
+
+def test_a_worker_logs_one_line_when_it_is_ready_and_for_each_job_that_it_discards(node, worker, caplog):
+    caplog.set_level(logging.INFO, "raftdeck")
+
+    @worker.task(max_attempts=2)
+    def give_up(at_once: bool) -> None:
+        raise Discard("no such user") if at_once else Retry("busy", delay=0)
+
+    node.run(worker)
+    for at_once in (True, False):
+        node.client.wait(give_up.submit(at_once), TIMEOUT)
+    assert sum(f"worker {worker.name}" in message and "is ready" in message for message in caplog.messages) == 1
+    records = [record for record in caplog.records if "(give_up)" in record.getMessage()]
+    assert ["discarded" in record.getMessage() for record in records] == [True, False, True]
+    assert not any(record.exc_info for record in records)
+
+
+def test_async_tasks_have_a_thread_for_each_slot(node):
+    slots = 40
+    worker, all_run = Worker(node.client, concurrency=slots), threading.Barrier(slots, timeout=TIMEOUT)
+
+    @worker.task(max_attempts=1)
+    async def meet() -> int:
+        return await asyncio.to_thread(all_run.wait)
+
+    jobs = meet.submit_bulk(meet.bind() for _ in range(slots))
+    node.run(worker)
+    assert {job.result(TIMEOUT) for job in jobs} == set(range(slots))
 
 
 def test_only_a_completed_job_hands_its_thread_on(node):

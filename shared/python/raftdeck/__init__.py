@@ -8,7 +8,8 @@ from .async_client import AsyncClient
 from .client import Client, quote
 from .codes import StatusCode
 from .errors import Error, JobFailed, NoResult, NotDone, Refused, Unknown
-from .job import Discard, Interrupted, Job, Parent, Retry, Snooze, current_job
+from .interrupts import Interrupted
+from .job import Discard, Job, Parent, Retry, Snooze, current_job
 from .lock import Lock, LockLost
 from .options import JobOptions
 from .results import JobState

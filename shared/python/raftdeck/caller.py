@@ -14,6 +14,7 @@ import threading
 from collections.abc import Iterable
 from contextlib import closing
 from datetime import timedelta
+from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple, cast
 
@@ -25,6 +26,7 @@ from . import jobs_pb2 as wire
 from .codes import StatusCode as Code
 from .errors import Error, NotDone, Refused, Unknown
 from .forks import PerProcess
+from .interrupts import shielded
 from .plain_grpc import Failed, NotSent
 from .pool import Pool
 from .search import AttemptAtGuess, Guess, Nodes, split
@@ -274,6 +276,10 @@ class Caller:
         return self._nodes.guess(own.pop() if len(own) == 1 else self._group)
 
     def _send(self, address: str, request: Message, deadline: float, timeout: float) -> Any:
+        # Other threads share the connection, so a job's timeout must not leave it half written.
+        return shielded(partial(self._send_in_thread, address, request, deadline, timeout))
+
+    def _send_in_thread(self, address: str, request: Message, deadline: float, timeout: float) -> Any:
         transport = self._transport.get()
         thread = threading.get_ident()
         if thread in transport.busy_threads:
@@ -335,6 +341,8 @@ def perform(caller: Caller, request: Any, timeout: float, give_up: GiveUp = AT_D
     count = (yield from count_groups(caller, timeout, give_up)) if has_session else caller._count
     if count > 1:
         own = groups.of_request(request, count)
+        if len(own) == 1 and groups.may_move(request):
+            return (yield from _submit_in_group(caller, own.pop(), request, deadline, give_up))
         caller = caller.in_group(own.pop() if len(own) == 1 else 0)
     if not has_session:
         try:
@@ -356,6 +364,16 @@ def perform(caller: Caller, request: Any, timeout: float, give_up: GiveUp = AT_D
         return (yield from caller._attempts(own_request, session, deadline, give_up))
     finally:
         idle.append(session)
+
+
+def _submit_in_group(caller: Caller, group: int, request: Message, deadline: float, give_up: GiveUp) -> Steps[Any]:
+    """Tries a job's usual group. If its task is declared for another, a node must forward the request."""
+    try:
+        return (yield from perform(caller.in_group(group), request, time_left(deadline), give_up))
+    except Refused as refusal:
+        if refusal.code != Code.INVALID_ARGUMENT:
+            raise
+    return (yield from perform(caller.in_group(0), request, time_left(deadline), give_up))
 
 
 def count_groups(caller: Caller, timeout: float, give_up: GiveUp = AT_DEADLINE) -> Steps[int]:

@@ -15,8 +15,8 @@ from .codes import StatusCode as Code
 from .errors import NotDone, Refused, Unknown
 from .forks import PerProcess
 from .lock import Lock
-from .options import JobOptions, new_job
-from .results import StoredJob, Submitted, readable
+from .options import JobId, JobOptions, id_of, new_job
+from .results import JobState, StoredJob, Submitted, readable
 from .steps import Steps, blocking, sleep, time_left
 from .values import Duration, Value, duration_ms, job_state, time_ms, to_seconds
 
@@ -34,7 +34,7 @@ _places_to_wait = PerProcess(lambda: threading.Semaphore(128))
 # The nodes know which states these stand for.
 STATE_WORDS = {"waiting", "failed", "unfinished", "finished"}
 
-FINISHED = {wire.JOB_STATE_COMPLETED, wire.JOB_STATE_CANCELLED, wire.JOB_STATE_DISCARDED}
+FINISHED = {JobState.COMPLETED, JobState.CANCELLED, JobState.DISCARDED}
 
 
 class Client(Caller):
@@ -71,14 +71,15 @@ class Client(Caller):
         return [readable(job) for job in reply.jobs]
 
     @blocking
-    def get(self, job_id: int, timeout: Duration | None = None) -> Steps[StoredJob]:
+    def get(self, job_id: JobId, timeout: Duration | None = None) -> Steps[StoredJob]:
         """Reads a job with its result and its history. If it has completed without one, `result` raises `NoResult`."""
-        reply: wire.GetReply = yield self._ask(wire.GetRequest(id=job_id), timeout)
+        reply: wire.GetReply = yield self._ask(wire.GetRequest(id=id_of(job_id)), timeout)
         return readable(reply.job)
 
     @blocking
-    def wait(self, job_id: int, timeout: Duration | None = None) -> Steps[StoredJob]:
+    def wait(self, job_id: JobId, timeout: Duration | None = None) -> Steps[StoredJob]:
         """Returns a job once it is completed, cancelled or discarded. Raises `TimeoutError` if that takes too long."""
+        job_id = id_of(job_id)
         seconds = math.inf if timeout is None else to_seconds("timeout", timeout)
         deadline = clock.monotonic() + seconds
         while True:
@@ -108,37 +109,37 @@ class Client(Caller):
                 places.release()
 
     @blocking
-    def cancel(self, job_id: int) -> Steps[wire.CancelReply]:
+    def cancel(self, job_id: JobId) -> Steps[wire.CancelReply]:
         """Cancels a job. One that runs is asked to stop."""
-        reply: wire.CancelReply = yield self._ask(wire.CancelRequest(id=job_id))
+        reply: wire.CancelReply = yield self._ask(wire.CancelRequest(id=id_of(job_id)))
         return reply
 
     @blocking
-    def terminate(self, job_id: int) -> Steps[wire.ChangeJobReply]:
+    def terminate(self, job_id: JobId) -> Steps[wire.ChangeJobReply]:
         """Cancels a job at once, without waiting for its worker."""
         return (yield from self._change(job_id, "terminate"))
 
     @blocking
-    def suspend(self, job_id: int) -> Steps[wire.ChangeJobReply]:
+    def suspend(self, job_id: JobId) -> Steps[wire.ChangeJobReply]:
         """Keeps a job that waits from starting."""
         return (yield from self._change(job_id, "suspend"))
 
     @blocking
-    def unsuspend(self, job_id: int) -> Steps[wire.ChangeJobReply]:
+    def unsuspend(self, job_id: JobId) -> Steps[wire.ChangeJobReply]:
         return (yield from self._change(job_id, "unsuspend"))
 
-    def _change(self, job_id: int, change: str) -> Steps[wire.ChangeJobReply]:
-        reply: wire.ChangeJobReply = yield self._ask(wire.ChangeJobRequest(id=job_id, change=change))
+    def _change(self, job_id: JobId, change: str) -> Steps[wire.ChangeJobReply]:
+        reply: wire.ChangeJobReply = yield self._ask(wire.ChangeJobRequest(id=id_of(job_id), change=change))
         return reply
 
     @blocking
-    def retry(self, job_id: int, *, force: bool = False, dependents: bool = False) -> Steps[wire.RetryReply]:
+    def retry(self, job_id: JobId, *, force: bool = False, dependents: bool = False) -> Steps[wire.RetryReply]:
         """Lets a job that waits or has failed start again. The reply says in `refused` if that is not possible.
 
         With `force`, it runs even without its parents' results. With `dependents`, the jobs that its end has cancelled wait again,
         and `refused` has a line for each that cannot.
         """
-        request = wire.RetryRequest(id=job_id, force=force, keep_waiting=dependents)
+        request = wire.RetryRequest(id=id_of(job_id), force=force, keep_waiting=dependents)
         if not dependents:
             reply: wire.RetryReply = yield self._ask(request)
             return reply
@@ -196,7 +197,7 @@ class Client(Caller):
         payload: str = "",
         older_than: Duration = 0,
         newer_than: Duration = 0,
-        before: int = 0,
+        before: JobId = 0,
         limit: int | None = 100,
     ) -> Steps[list[StoredJob]]:
         """Returns the newest jobs in any of these states, such as `"discarded"`, without payloads and results.
@@ -205,7 +206,7 @@ class Client(Caller):
         `before` is the last id of the previous page. With `limit=None`, returns all.
         """
         request = _selection(states, query, payload, queue=queue, handler=handler, batch=batch, error=error)
-        request.before_id = before
+        request.before_id = id_of(before)
         request.older_than_ms = duration_ms("older_than", older_than)
         request.newer_than_ms = duration_ms("newer_than", newer_than)
         most = None if limit is None else max(limit, 0)
@@ -270,12 +271,12 @@ class Client(Caller):
         yield self._ask(wire.PurgeRequest(queue=queue, state=job_state(state) if state else None, older_than_ms=age))
 
     @blocking
-    def delete(self, *job_ids: int) -> Steps[list[int]]:
+    def delete(self, *job_ids: JobId) -> Steps[list[int]]:
         """Deletes finished jobs. Returns those that have not finished, which stay."""
         unfinished: list[int] = []
         for start in range(0, len(job_ids), PAGE_MAX):
             try:
-                reply = yield self._ask(wire.DeleteRequest(ids=job_ids[start : start + PAGE_MAX]))
+                reply = yield self._ask(wire.DeleteRequest(ids=map(id_of, job_ids[start : start + PAGE_MAX])))
             except (NotDone, Refused) as error:
                 if start == 0:
                     raise

@@ -4,8 +4,9 @@ This module never imports Django, and does nothing unless the application has co
 """
 
 import sys
-from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack, asynccontextmanager
+from collections.abc import Iterator
+from concurrent.futures import Executor
+from contextlib import contextmanager
 from typing import Any
 
 from .leases import logger
@@ -29,17 +30,21 @@ def close_connections() -> None:
             logger.exception("cannot close the connection to the database %s", connection.alias)
 
 
-@asynccontextmanager
-async def own_thread() -> AsyncIterator[None]:
-    """Gives the queries of an async handler their own thread and connections. Otherwise all jobs would share one."""
-    async with AsyncExitStack() as stack:
-        if context := _imported("asgiref.sync", "ThreadSensitiveContext"):
-            await stack.enter_async_context(context())
-        try:
-            yield
-        finally:
-            if _imported("django.db", "connections"):
-                await _imported("asgiref.sync", "sync_to_async")(close_connections)()
+@contextmanager
+def queries_in(thread: Executor) -> Iterator[None]:
+    """Makes Django run the queries of the current asyncio task in this thread. Otherwise all jobs would share one."""
+    bridge = _imported("asgiref.sync", "SyncToAsync")
+    if bridge is None:
+        yield
+        return
+    # Only the newest versions of asgiref take the executor as an argument.
+    context = _imported("asgiref.sync", "ThreadSensitiveContext")()
+    bridge.thread_sensitive_context.set(context)
+    bridge.context_to_thread_executor[context] = thread
+    try:
+        yield
+    finally:
+        bridge.context_to_thread_executor.pop(context, None)
 
 
 def _connections() -> list[Any]:

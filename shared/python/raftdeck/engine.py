@@ -7,6 +7,7 @@ Invariants:
 - A job is completed only with the outcome that its holder reported.
 - A started job with `max_attempts=1` is not released, unless its handler snoozes it.
 - A lease is renewed until the cluster has recorded or refused its outcome.
+- A job that has timed out keeps its lease until its handler or its process has ended.
 - `start`, `free_slot` and `settle` never block on the cluster.
 """
 
@@ -32,7 +33,8 @@ from .steps import time_left
 
 # All times are in seconds.
 REGISTER_EVERY = 30.0
-LABELS_EVERY = 1.0  # how often to check for changed labels, which trigger an early registration
+REGISTERED_FOR = 60.0  # A registration lasts two minutes, which must also cover the wait of a claim.
+LABELS_EVERY = 1.0  # how often to check for changed labels or handlers, which trigger an early registration
 AWAIT_MAX = 10.0  # how long to wait for a job without claiming
 CLAIM_WAIT = 1.0  # Kept short, because a stopping worker waits for its last claim.
 STOP_TIMEOUT = 4.0  # the timeout for calls that can delay the worker's shutdown
@@ -58,6 +60,9 @@ class Profile:
     deliver: Callable[[list[Lease]], None]
     on_error: Callable[[Exception], None]  # called on a fatal error
     labels: Callable[[], list[wire.Label]] = list
+    tasks: Callable[[], list[wire.Task]] | None = None
+    on_registered: Callable[[], None] | None = None  # called once, when every group has accepted the worker
+    reports_timeouts: bool = False
     takes_any_handler: bool = False
     order: Order = Order.OLDEST
     batch_delay: float = 0.0  # how long an outcome or a free slot waits to be batched with others
@@ -81,6 +86,7 @@ class Engine:
         self._has_outcomes: dict[int, threading.Condition] = {}  # for each group that has threads
         self._queues: list[str] | None = None
         self._generation = 0  # Incremented when the queues change, which ends the old claim threads.
+        self._registered: dict[int, tuple[list[str], float]] = {}  # by group: which handlers, and until when
         self._slots = 0
         self._claiming = 0  # the slots held by claims in flight
         self._turns: deque[object] = deque()  # the threads waiting for slots, in order
@@ -128,6 +134,8 @@ class Engine:
         with self._lock:
             phase = Phase.STARTED_ONCE if only_once else Phase.STARTED
             if lease.phase < phase:
+                if self._profile.reports_timeouts and lease.job.timeout_ms:
+                    lease.times_out_at = clock.monotonic() + lease.job.timeout_ms / 1000
                 self._advance([lease], phase)
                 if only_once:
                     self._wake_recorder(lease.group)
@@ -180,14 +188,20 @@ class Engine:
         """Returns the remaining jobs to their queues. If the cluster does not answer in time, their leases expire."""
         self.stop_claims()
         cut_short = []
+        overdue = []
         for lease in self._leases():
-            if lease.phase == Phase.STARTED_ONCE:
+            if lease.runs_past_timeout():
+                overdue.append(lease)
+            elif lease.phase == Phase.STARTED_ONCE:
                 lease.is_lost = True
                 cut_short.append(lease)
             elif lease.phase < Phase.ENDED:
                 lease.stop("the worker stopped")
                 self.settle(lease, self._profile.interrupted if lease.phase == Phase.STARTED else RELEASED)
         self.flush()
+        if overdue:
+            self._spawn(partial(self._close_after, overdue))
+            return
         with self._lock:
             self._closed.set()
             keeper, self._keeper = self._keeper, None
@@ -196,6 +210,12 @@ class Engine:
         leases.abandon(self._client, cut_short, STOP_TIMEOUT, has_crashed=False)
         if keeper:
             keeper.close()
+
+    def _close_after(self, overdue: list[Lease]) -> None:
+        """Waits for the handlers that have timed out. If the process exits first, the keeper fails their jobs."""
+        while any(lease.runs_past_timeout() for lease in overdue):
+            time.sleep(RETRY_AFTER)
+        self.close()
 
     def is_closed(self) -> bool:
         return self._closed.is_set()
@@ -214,6 +234,8 @@ class Engine:
         empty_at: int | None = 0  # the index of the last claim, if it got nothing
         while is_current():
             with self._retried("claim jobs"):
+                if not self._wait_until_declared(group):
+                    continue
                 if waits_apart and empty_at is not None:
                     claim = self._claim_request(queues, 1, AWAIT_MAX)
                     awaiting = wire.AwaitJobsRequest(claim=claim, after_index=empty_at)
@@ -224,6 +246,19 @@ class Engine:
                 with self._reserve(group, shares_slots, is_current) as slots:
                     if slots:
                         empty_at = self._claim_first(group, lists, slots, 0 if waits_apart else CLAIM_WAIT)
+
+    def _wait_until_declared(self, group: int) -> bool:
+        """Waits briefly until a group knows our tasks. Until then, it would give us their jobs from every queue."""
+
+        def is_declared() -> bool:
+            handlers, until = self._registered.get(group, ([], 0.0))
+            return clock.monotonic() < until and handlers == self._profile.handlers()
+
+        if not self._profile.tasks or is_declared():
+            return True
+        with self._lock:
+            self._slots_changed.wait_for(lambda: is_declared() or self._stopping.is_set(), RETRY_AFTER)
+        return False
 
     def _claim_first(self, group: int, lists: list[list[str]], slots: int, wait: float) -> int | None:
         """Delivers jobs from the first list of queues that has any. If none does, returns the first claim's index."""
@@ -245,6 +280,7 @@ class Engine:
             lease_ms=round(self._profile.lease * 1000),
             wait_ms=round(wait * 1000),
             round_robin=self._profile.order == Order.IN_TURN and len(queues) != 1,
+            reports_timeouts=self._profile.reports_timeouts,
         )
 
     def _claim(self, group: int, request: wire.ClaimRequest) -> tuple[list[Lease], int]:
@@ -390,23 +426,40 @@ class Engine:
     # Registration and threads.
 
     def _stay_registered(self, group: int) -> None:
-        def register(labels: list[wire.Label], stopping: bool) -> None:
-            name, handlers = self._profile.name, self._profile.handlers()
-            request = wire.RegisterRequest(worker=name, handlers=handlers, labels=labels, stopping=stopping)
-            self._of(group).call(request, STOP_TIMEOUT)
+        def current() -> wire.RegisterRequest:
+            profile = self._profile
+            return wire.RegisterRequest(worker=profile.name, handlers=profile.handlers(), labels=profile.labels())
 
-        shown: list[wire.Label] = []
+        shown = None
         due = 0.0
         while not self._stopping.is_set():
-            if (labels := self._profile.labels()) == shown and clock.monotonic() < due:
+            if current() == shown and clock.monotonic() < due:
                 self._stopping.wait(LABELS_EVERY)
                 continue
             with self._retried("register"):
-                register(labels, stopping=False)
-                shown, due = labels, clock.monotonic() + REGISTER_EVERY
-                self._is_accepted = True
+                sent_at, request = clock.monotonic(), current()
+                self._register(group, request)
+                shown, due = request, clock.monotonic() + REGISTER_EVERY
+                self._note_registration(group, list(request.handlers), sent_at)
         with logged("register"):
-            register(self._profile.labels(), stopping=True)
+            request = current()
+            request.stopping = True
+            self._of(group).call(request, STOP_TIMEOUT)
+
+    def _register(self, group: int, request: wire.RegisterRequest) -> None:
+        tasks = self._profile.tasks() if self._profile.tasks else []
+        with_tasks = wire.RegisterRequest(tasks=[task for task in tasks if task.job.handler in request.handlers])
+        with_tasks.MergeFrom(request)
+        self._of(group).call(with_tasks, STOP_TIMEOUT)
+
+    def _note_registration(self, group: int, handlers: list[str], sent_at: float) -> None:
+        with self._lock:
+            self._is_accepted = True
+            is_last_group = group not in self._registered and len(self._registered) + 1 == len(self._registrations)
+            self._registered[group] = (handlers, sent_at + REGISTERED_FOR)
+            self._slots_changed.notify_all()
+        if is_last_group and self._profile.on_registered:
+            self._profile.on_registered()
 
     @contextmanager
     def _retried(self, action: str) -> Iterator[None]:

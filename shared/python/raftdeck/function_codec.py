@@ -7,9 +7,13 @@ from types import GenericAlias, SimpleNamespace
 from typing import Any, get_type_hints
 
 from .codec import Codec
+from .zones import Zones
 
 # The field that says how many arguments were passed by position. Only a decorator can tell the difference.
 POSITIONAL = "$positional"
+
+# The field with the time zones that the JSON forms of the arguments lack, by argument.
+ZONES = "$zones"
 
 
 class FunctionCodec:
@@ -30,21 +34,26 @@ class FunctionCodec:
             arguments = self._signature.bind(*args, **kwargs).arguments
         except TypeError as error:
             raise TypeError(f"{self._name}: {error}") from None
-        fields = [b'"%s":%s' % (name.encode(), self._codec(name).encode(value)) for name, value in arguments.items()]
+        fields = []
+        zones: dict[str, Zones] = {}
+        for name, value in arguments.items():
+            fields.append(b'"%s":%s' % (name.encode(), self._codec(name).encode(value, zones.setdefault(name, {}))))
+        if zones := {name: own for name, own in zones.items() if own}:
+            fields.append(b'"%s":%s' % (ZONES.encode(), json.dumps(zones, separators=(",", ":")).encode()))
         if args and self._is_decorated:
             fields.append(b'"%s":%d' % (POSITIONAL.encode(), len(args)))
         return b"{" + b",".join(fields) + b"}"
 
     def decode_arguments(self, fields: dict[str, Any]) -> tuple[list[Any], dict[str, Any]]:
         """Returns the arguments as they were passed. Raises `ValueError` if they do not fit the function."""
-        if unknown := fields.keys() - self._signature.parameters.keys() - {POSITIONAL}:
+        if unknown := fields.keys() - self._signature.parameters.keys() - {POSITIONAL, ZONES}:
             raise ValueError(f"{self._name} has no argument {min(unknown)!r:.80}; it takes {self._signature}")
         args: list[Any] = []
         kwargs: dict[str, Any] = {}
         by_position = self._count_by_position(fields)
         for position, (name, parameter) in enumerate(self._signature.parameters.items()):
             if name in fields:
-                value = self._codec(name).decode(json.dumps(fields[name]).encode())
+                value = self._codec(name).decode_parsed(fields[name], fields.get(ZONES, {}).get(name))
             elif parameter.kind in (parameter.VAR_POSITIONAL, parameter.VAR_KEYWORD):
                 continue
             elif parameter.default is parameter.empty:

@@ -49,6 +49,18 @@ def of_request(request: Any, count: int) -> set[int]:
     return {of_job(job_id, count) for job_id in ids} or of_queues([getattr(request, "queue", "")], count)
 
 
+def may_move(request: Any) -> bool:
+    """Returns whether a declaration could put a new job into another group, by giving it a queue or a key."""
+    match request:
+        case wire.SubmitRequest(job=job) | wire.SetScheduleRequest(schedule=wire.Schedule(job=job)):
+            jobs = [job]
+        case wire.SubmitBulkRequest():
+            jobs = list(request.jobs)
+        case _:
+            jobs = []
+    return any(not job.queue or "@" in job.queue for job in jobs)
+
+
 def of_new_job(job: wire.NewJob, count: int) -> list[int]:
     groups = _partitions(job.queue, count)
     if len(groups) == 1:

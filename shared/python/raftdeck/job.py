@@ -3,24 +3,29 @@
 import asyncio
 import builtins
 import json
+import logging
 import threading
 import traceback
 from collections import deque
 from collections.abc import Awaitable, Callable
 from concurrent.futures import Future
-from contextlib import AbstractAsyncContextManager, suppress
+from contextlib import suppress
 from contextvars import ContextVar
 from datetime import datetime, timezone
+from functools import partial
 from types import AsyncGeneratorType, GeneratorType
-from typing import Any, cast
+from typing import Any, TypeVar, cast
 
 from . import clock
 from . import jobs_pb2 as wire
 from .client import Client
 from .codes import StatusCode as Code
 from .errors import NoResult, NotDone, Refused, Unknown
+from .interrupts import Interrupted, Interruptible, shielded
 from .leases import ERROR_BYTES_MAX, RELEASED, End, Outcome, error_text, logged, logger
+from .options import JobRef
 from .results import JobState
+from .timeouts import frames_of_handler, in_one_line, stack_of_coroutine
 from .values import Duration, Value, cut, duration_ms, to_bytes, to_seconds
 
 # Limits of the cluster.
@@ -30,6 +35,11 @@ RESULT_BYTES_MAX = 64 << 10
 
 # In seconds.
 REPORT_AGAIN_AFTER = 0.2
+
+# For a cluster that is too old to choose the delay.
+MISFIT_DELAY_MS = 5000
+
+T = TypeVar("T")
 
 
 class Snooze(Exception):
@@ -55,11 +65,11 @@ class Discard(Exception):
     """Raise this to fail the job without further attempts."""
 
 
-class Interrupted(BaseException):
-    """The job was cancelled, its lease was lost, or its worker is stopping. Not caught by `except Exception`."""
+class Misfit(Exception):
+    """The job's arguments do not fit this worker's function, which has not started."""
 
 
-class Parent:
+class Parent(JobRef):
     """A job that another job depends on. `state` is how it ended, such as `"completed"`.
 
     `missing_result` says why the result of a completed parent did not come with the job, and is otherwise empty.
@@ -93,7 +103,7 @@ class Parent:
         return _json(self.result, f"the result of job {self.id}") if self.result else None
 
 
-class Job:
+class Job(JobRef):
     """An attempt at a job, as passed to its handler.
 
     `schedule` and `scheduled_at` are the schedule that submitted the job and the time of this run. Both are `None` for
@@ -124,7 +134,11 @@ class Job:
         self._interrupted_at = float("inf")
         self._awaits_cluster = False
         self._worker_stopped = threading.Event()
-        self._task: Future[Value] | None = None  # of an async handler
+        self._task: Future[None] | None = None  # Cancelling this cancels an async handler.
+        self._awaited: Awaitable[Value] | None = None
+        self._timeout_ms = claimed.timeout_ms
+        self._threads = Interruptible() if claimed.timeout_ms else None
+        self._timeout_error = ""  # set once the attempt has timed out
         self._reason = ""
         self._progress = self._reported = (0, 0)
         self._lines: deque[str] = deque(maxlen=LOG_LINES_MAX)
@@ -135,7 +149,7 @@ class Job:
         return _json(self.payload, "the payload")
 
     def check(self) -> None:
-        """Raises `Interrupted` if the handler must stop."""
+        """Raises `Interrupted` if the handler must stop. A timeout interrupts the handler even without this."""
         self.sleep(0)
 
     def sleep(self, seconds: Duration) -> None:
@@ -155,7 +169,7 @@ class Job:
         if name not in self._steps:
             self._count_steps(1)
             try:
-                self._steps[name] = self._record(name, function())
+                shielded(partial(self._record, name, function()))
             finally:
                 self._count_steps(-1)
         return self._steps[name]
@@ -169,7 +183,7 @@ class Job:
         """Appends a line to the job's log, which keeps the last 20 lines. Does not wait for the cluster."""
         self._lines.append(cut(line, LOG_LINE_BYTES_MAX))
 
-    def _record(self, name: str, value: Value) -> bytes:
+    def _record(self, name: str, value: Value) -> None:
         try:
             step = wire.Step(name=name, value=to_bytes(value))
             self._report_step(step)
@@ -177,7 +191,7 @@ class Job:
             if not isinstance(error, Refused) or error.code in (Code.INVALID_ARGUMENT, Code.OUT_OF_RANGE):
                 self._unstorable.append((name, error))
             raise
-        return step.value
+        self._steps[name] = step.value
 
     def _report_step(self, step: wire.Step) -> None:
         """Reports a step, retrying through an outage. If we gave up, the next attempt would repeat the step."""
@@ -214,45 +228,45 @@ class Job:
         if self._task:
             self._task.cancel()
 
-    def _await(
-        self, result: Awaitable[Value], loop: asyncio.AbstractEventLoop, scope: AbstractAsyncContextManager[None]
-    ) -> Value:
-        """Runs an async handler to completion inside `scope`. A stop cancels the handler, but not the scope's exit."""
-        ended: Future[Value] = Future()
+    def _time_out(self) -> None:
+        """Interrupts the handler, and logs where it was."""
+        assert self._threads
+        frames = frames_of_handler([stack_of_coroutine(self._awaited), *self._threads.stacks()])
+        reason = f"timed out: attempt {self.attempt} took over {self._timeout_ms} ms"
+        self._timeout_error = "".join([f"{reason}\n", *traceback.format_list(frames)])
+        where = in_one_line(frames) or "a hook"
+        logger.warning("job %d (%s) %s, at %s%s", self.id, self.handler, reason, where, self._fate())
+        self._interrupt(reason)
+        self._threads.interrupt()
+
+    def _check_timeout(self) -> None:
+        if self._timeout_error:
+            raise Interrupted(self._reason)
+
+    def _run_interruptibly(self, function: Callable[[], T]) -> T:
+        return self._threads.call(function) if self._threads else function()
+
+    def _run_call(self, function: Callable[[], T]) -> T:
+        """Runs a blocking call of an async handler or hook. Only the handler's calls end at the timeout."""
+        return self._run_interruptibly(function) if self._awaited else function()
+
+    def _await(self, result: Awaitable[Value], run: Callable[[Future[None]], Value]) -> Value:
+        """Waits for an async handler. `run` takes the future whose cancellation cancels the handler."""
+        self._awaited = result
         stop = self._task = Future()
-
-        async def run() -> None:
-            task = asyncio.current_task()
-            has_returned = False
-
-            def cancel() -> None:
-                if task and not has_returned:
-                    task.cancel()
-
-            try:
-                async with scope:
-                    stop.add_done_callback(lambda _: loop.call_soon_threadsafe(cancel))
-                    try:
-                        value = await result
-                    finally:
-                        has_returned = True
-                ended.set_result(value)
-            except BaseException as error:  # If `SystemExit` reached the loop, it would end all handlers.
-                ended.set_exception(error)
-
         if self._interrupted.is_set():
             stop.cancel()
-        asyncio.run_coroutine_threadsafe(run(), loop)
-        error = ended.exception()
-        with self._threads_changed:  # Cancelling a task does not stop the threads that work for it.
-            self._threads_changed.wait_for(lambda: not self._steps_running)
-            if self._reason:
-                self._threads_changed.wait_for(lambda: not self._calls_running)
-        if isinstance(error, asyncio.CancelledError):
+        try:
+            return run(stop)
+        except asyncio.CancelledError:
             self.check()
-        if error is not None:
-            raise error
-        return ended.result()
+            raise
+        finally:
+            with self._threads_changed:  # Cancelling a task does not stop the threads that work for it.
+                self._threads_changed.wait_for(lambda: not self._steps_running)
+                if self._reason:
+                    self._threads_changed.wait_for(lambda: not self._calls_running)
+            self._awaited = None
 
     def _flush(self) -> None:
         """Reports new progress and log lines. The lines of a report that fails are dropped."""
@@ -283,17 +297,33 @@ class Job:
 
     def _outcome_of(self, error: BaseException) -> Outcome:
         if isinstance(error, Interrupted):
-            return RELEASED
+            return Outcome(End.FAIL, error=self._timeout_error) if self._timeout_error else RELEASED
         if isinstance(error, Snooze):
             return Outcome(End.RELEASE, delay_ms=error.delay_ms)
+        if isinstance(error, Misfit):
+            logger.warning("job %d (%s) is given back for a newer worker: %s", self.id, self.handler, error)
+            return Outcome(End.RELEASE, delay_ms=MISFIT_DELAY_MS, misfit=str(error))
         if isinstance(error, Discard | NoResult):
-            return Outcome(End.DISCARD, error=str(error))
-        logger.exception("attempt %d at job %d (%s) failed", self.attempt, self.id, self.handler)
+            return self._discard(str(error))
         for name, cause in self._unstorable:
             if cause is error:  # Every further attempt would redo the step and fail in the same way.
-                return Outcome(End.DISCARD, error=f"the step {name!r:.140} cannot be stored: {error}")
+                return self._discard(f"the step {name!r:.140} cannot be stored: {error}")
+        failed = f"attempt {self.attempt} at job {self.id} ({self.handler}) failed"
+        if isinstance(error, Retry):
+            level = logging.WARNING if self._fate() else logging.INFO
+            logger.log(level, "%s: %s%s", failed, _first_line(error), self._fate())
+        else:
+            logger.exception("%s%s", failed, self._fate())
         delay_ms = error.delay_ms if isinstance(error, Retry) else None
         return Outcome(End.FAIL, error=error_text(error, traceback.format_exc()), delay_ms=delay_ms)
+
+    def _discard(self, reason: str) -> Outcome:
+        logger.warning("job %d (%s) is discarded: %s", self.id, self.handler, _first_line(reason))
+        return Outcome(End.DISCARD, error=reason)
+
+    def _fate(self) -> str:
+        """Returns the end of the log line about a failed attempt."""
+        return "; it has no attempts left, and is discarded" if self.attempt >= self.max_attempts else ""
 
     def _completion(self, value: Value) -> Outcome:
         """The handler has done its work, so the job completes even if its result cannot be stored."""
@@ -342,6 +372,10 @@ def _deciding(error: BaseException) -> BaseException:
     if all(isinstance(member, Snooze | Interrupted) for member in members):
         return members[0]
     return error
+
+
+def _first_line(text: object) -> str:
+    return str(text).partition("\n")[0]
 
 
 def _json(text: bytes, what: str) -> Any:

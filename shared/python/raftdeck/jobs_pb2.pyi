@@ -120,7 +120,7 @@ class AnswerFrame(_message.Message):
     def __init__(self, answers: _Optional[_Iterable[_Union[Answer, _Mapping]]] = ...) -> None: ...
 
 class Call(_message.Message):
-    __slots__ = ("number", "group", "submit", "submit_bulk", "claim", "heartbeat", "ack", "fail", "cancel", "retry", "pause_queue", "purge", "release", "set_schedule", "change_schedule", "delete", "event", "set_limits", "report", "register", "quiet", "change_job", "import_jobs", "keys")
+    __slots__ = ("number", "group", "submit", "submit_bulk", "claim", "heartbeat", "ack", "fail", "cancel", "retry", "pause_queue", "purge", "release", "set_schedule", "change_schedule", "delete", "event", "set_limits", "report", "register", "quiet", "change_job", "import_jobs", "forget_task", "keys")
     NUMBER_FIELD_NUMBER: _ClassVar[int]
     GROUP_FIELD_NUMBER: _ClassVar[int]
     SUBMIT_FIELD_NUMBER: _ClassVar[int]
@@ -144,6 +144,7 @@ class Call(_message.Message):
     QUIET_FIELD_NUMBER: _ClassVar[int]
     CHANGE_JOB_FIELD_NUMBER: _ClassVar[int]
     IMPORT_JOBS_FIELD_NUMBER: _ClassVar[int]
+    FORGET_TASK_FIELD_NUMBER: _ClassVar[int]
     KEYS_FIELD_NUMBER: _ClassVar[int]
     number: int
     group: int
@@ -168,11 +169,12 @@ class Call(_message.Message):
     quiet: QuietRequest
     change_job: ChangeJobRequest
     import_jobs: ImportRequest
+    forget_task: ForgetTaskRequest
     keys: KeysRequest
-    def __init__(self, number: _Optional[int] = ..., group: _Optional[int] = ..., submit: _Optional[_Union[SubmitRequest, _Mapping]] = ..., submit_bulk: _Optional[_Union[SubmitBulkRequest, _Mapping]] = ..., claim: _Optional[_Union[ClaimRequest, _Mapping]] = ..., heartbeat: _Optional[_Union[HeartbeatLeasesRequest, _Mapping]] = ..., ack: _Optional[_Union[AckRequest, _Mapping]] = ..., fail: _Optional[_Union[FailRequest, _Mapping]] = ..., cancel: _Optional[_Union[CancelRequest, _Mapping]] = ..., retry: _Optional[_Union[RetryRequest, _Mapping]] = ..., pause_queue: _Optional[_Union[PauseQueueRequest, _Mapping]] = ..., purge: _Optional[_Union[PurgeRequest, _Mapping]] = ..., release: _Optional[_Union[ReleaseRequest, _Mapping]] = ..., set_schedule: _Optional[_Union[SetScheduleRequest, _Mapping]] = ..., change_schedule: _Optional[_Union[ChangeScheduleRequest, _Mapping]] = ..., delete: _Optional[_Union[DeleteRequest, _Mapping]] = ..., event: _Optional[_Union[EventRequest, _Mapping]] = ..., set_limits: _Optional[_Union[SetLimitsRequest, _Mapping]] = ..., report: _Optional[_Union[ReportRequest, _Mapping]] = ..., register: _Optional[_Union[RegisterRequest, _Mapping]] = ..., quiet: _Optional[_Union[QuietRequest, _Mapping]] = ..., change_job: _Optional[_Union[ChangeJobRequest, _Mapping]] = ..., import_jobs: _Optional[_Union[ImportRequest, _Mapping]] = ..., keys: _Optional[_Union[KeysRequest, _Mapping]] = ...) -> None: ...
+    def __init__(self, number: _Optional[int] = ..., group: _Optional[int] = ..., submit: _Optional[_Union[SubmitRequest, _Mapping]] = ..., submit_bulk: _Optional[_Union[SubmitBulkRequest, _Mapping]] = ..., claim: _Optional[_Union[ClaimRequest, _Mapping]] = ..., heartbeat: _Optional[_Union[HeartbeatLeasesRequest, _Mapping]] = ..., ack: _Optional[_Union[AckRequest, _Mapping]] = ..., fail: _Optional[_Union[FailRequest, _Mapping]] = ..., cancel: _Optional[_Union[CancelRequest, _Mapping]] = ..., retry: _Optional[_Union[RetryRequest, _Mapping]] = ..., pause_queue: _Optional[_Union[PauseQueueRequest, _Mapping]] = ..., purge: _Optional[_Union[PurgeRequest, _Mapping]] = ..., release: _Optional[_Union[ReleaseRequest, _Mapping]] = ..., set_schedule: _Optional[_Union[SetScheduleRequest, _Mapping]] = ..., change_schedule: _Optional[_Union[ChangeScheduleRequest, _Mapping]] = ..., delete: _Optional[_Union[DeleteRequest, _Mapping]] = ..., event: _Optional[_Union[EventRequest, _Mapping]] = ..., set_limits: _Optional[_Union[SetLimitsRequest, _Mapping]] = ..., report: _Optional[_Union[ReportRequest, _Mapping]] = ..., register: _Optional[_Union[RegisterRequest, _Mapping]] = ..., quiet: _Optional[_Union[QuietRequest, _Mapping]] = ..., change_job: _Optional[_Union[ChangeJobRequest, _Mapping]] = ..., import_jobs: _Optional[_Union[ImportRequest, _Mapping]] = ..., forget_task: _Optional[_Union[ForgetTaskRequest, _Mapping]] = ..., keys: _Optional[_Union[KeysRequest, _Mapping]] = ...) -> None: ...
 
 class Answer(_message.Message):
-    __slots__ = ("number", "submit", "submit_bulk", "claim", "heartbeat", "ack", "fail", "cancel", "retry", "pause_queue", "purge", "release", "set_schedule", "change_schedule", "delete", "event", "set_limits", "report", "register", "quiet", "change_job", "import_jobs", "keys", "failure")
+    __slots__ = ("number", "submit", "submit_bulk", "claim", "heartbeat", "ack", "fail", "cancel", "retry", "pause_queue", "purge", "release", "set_schedule", "change_schedule", "delete", "event", "set_limits", "report", "register", "quiet", "change_job", "import_jobs", "forget_task", "keys", "failure")
     NUMBER_FIELD_NUMBER: _ClassVar[int]
     SUBMIT_FIELD_NUMBER: _ClassVar[int]
     SUBMIT_BULK_FIELD_NUMBER: _ClassVar[int]
@@ -195,6 +197,7 @@ class Answer(_message.Message):
     QUIET_FIELD_NUMBER: _ClassVar[int]
     CHANGE_JOB_FIELD_NUMBER: _ClassVar[int]
     IMPORT_JOBS_FIELD_NUMBER: _ClassVar[int]
+    FORGET_TASK_FIELD_NUMBER: _ClassVar[int]
     KEYS_FIELD_NUMBER: _ClassVar[int]
     FAILURE_FIELD_NUMBER: _ClassVar[int]
     number: int
@@ -219,9 +222,10 @@ class Answer(_message.Message):
     quiet: WorkerReply
     change_job: ChangeJobReply
     import_jobs: SubmitBulkReply
+    forget_task: ForgetTaskReply
     keys: KeysReply
     failure: CallFailure
-    def __init__(self, number: _Optional[int] = ..., submit: _Optional[_Union[SubmitReply, _Mapping]] = ..., submit_bulk: _Optional[_Union[SubmitBulkReply, _Mapping]] = ..., claim: _Optional[_Union[ClaimReply, _Mapping]] = ..., heartbeat: _Optional[_Union[HeartbeatLeasesReply, _Mapping]] = ..., ack: _Optional[_Union[SettleReply, _Mapping]] = ..., fail: _Optional[_Union[SettleReply, _Mapping]] = ..., cancel: _Optional[_Union[CancelReply, _Mapping]] = ..., retry: _Optional[_Union[RetryReply, _Mapping]] = ..., pause_queue: _Optional[_Union[PauseQueueReply, _Mapping]] = ..., purge: _Optional[_Union[PurgeReply, _Mapping]] = ..., release: _Optional[_Union[SettleReply, _Mapping]] = ..., set_schedule: _Optional[_Union[ScheduleReply, _Mapping]] = ..., change_schedule: _Optional[_Union[ScheduleReply, _Mapping]] = ..., delete: _Optional[_Union[DeleteReply, _Mapping]] = ..., event: _Optional[_Union[EventReply, _Mapping]] = ..., set_limits: _Optional[_Union[SetLimitsReply, _Mapping]] = ..., report: _Optional[_Union[ReportReply, _Mapping]] = ..., register: _Optional[_Union[WorkerReply, _Mapping]] = ..., quiet: _Optional[_Union[WorkerReply, _Mapping]] = ..., change_job: _Optional[_Union[ChangeJobReply, _Mapping]] = ..., import_jobs: _Optional[_Union[SubmitBulkReply, _Mapping]] = ..., keys: _Optional[_Union[KeysReply, _Mapping]] = ..., failure: _Optional[_Union[CallFailure, _Mapping]] = ...) -> None: ...
+    def __init__(self, number: _Optional[int] = ..., submit: _Optional[_Union[SubmitReply, _Mapping]] = ..., submit_bulk: _Optional[_Union[SubmitBulkReply, _Mapping]] = ..., claim: _Optional[_Union[ClaimReply, _Mapping]] = ..., heartbeat: _Optional[_Union[HeartbeatLeasesReply, _Mapping]] = ..., ack: _Optional[_Union[SettleReply, _Mapping]] = ..., fail: _Optional[_Union[SettleReply, _Mapping]] = ..., cancel: _Optional[_Union[CancelReply, _Mapping]] = ..., retry: _Optional[_Union[RetryReply, _Mapping]] = ..., pause_queue: _Optional[_Union[PauseQueueReply, _Mapping]] = ..., purge: _Optional[_Union[PurgeReply, _Mapping]] = ..., release: _Optional[_Union[SettleReply, _Mapping]] = ..., set_schedule: _Optional[_Union[ScheduleReply, _Mapping]] = ..., change_schedule: _Optional[_Union[ScheduleReply, _Mapping]] = ..., delete: _Optional[_Union[DeleteReply, _Mapping]] = ..., event: _Optional[_Union[EventReply, _Mapping]] = ..., set_limits: _Optional[_Union[SetLimitsReply, _Mapping]] = ..., report: _Optional[_Union[ReportReply, _Mapping]] = ..., register: _Optional[_Union[WorkerReply, _Mapping]] = ..., quiet: _Optional[_Union[WorkerReply, _Mapping]] = ..., change_job: _Optional[_Union[ChangeJobReply, _Mapping]] = ..., import_jobs: _Optional[_Union[SubmitBulkReply, _Mapping]] = ..., forget_task: _Optional[_Union[ForgetTaskReply, _Mapping]] = ..., keys: _Optional[_Union[KeysReply, _Mapping]] = ..., failure: _Optional[_Union[CallFailure, _Mapping]] = ...) -> None: ...
 
 class CallFailure(_message.Message):
     __slots__ = ("code", "message", "leader", "members", "session", "group", "groups", "epoch", "invalid")
@@ -286,7 +290,7 @@ class SessionCall(_message.Message):
     def __init__(self, id: _Optional[int] = ..., seq: _Optional[int] = ...) -> None: ...
 
 class NewJob(_message.Message):
-    __slots__ = ("handler", "queue", "payload", "priority", "run_at_ms", "delay_ms", "max_attempts", "timeout_ms", "retry_delay_ms", "idempotency_key", "unique", "after", "events", "key", "weight", "expires_ms", "needs", "batch", "suspended", "fence", "allow_unknown_handler", "retry_of")
+    __slots__ = ("handler", "queue", "payload", "priority", "run_at_ms", "delay_ms", "max_attempts", "timeout_ms", "retry_delay_ms", "idempotency_key", "unique", "after", "events", "key", "weight", "expires_ms", "needs", "batch", "suspended", "fence", "allow_unknown_handler", "retry_of", "is_task", "unset")
     HANDLER_FIELD_NUMBER: _ClassVar[int]
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     PAYLOAD_FIELD_NUMBER: _ClassVar[int]
@@ -309,6 +313,8 @@ class NewJob(_message.Message):
     FENCE_FIELD_NUMBER: _ClassVar[int]
     ALLOW_UNKNOWN_HANDLER_FIELD_NUMBER: _ClassVar[int]
     RETRY_OF_FIELD_NUMBER: _ClassVar[int]
+    IS_TASK_FIELD_NUMBER: _ClassVar[int]
+    UNSET_FIELD_NUMBER: _ClassVar[int]
     handler: str
     queue: str
     payload: bytes
@@ -331,7 +337,9 @@ class NewJob(_message.Message):
     fence: Fence
     allow_unknown_handler: bool
     retry_of: int
-    def __init__(self, handler: _Optional[str] = ..., queue: _Optional[str] = ..., payload: _Optional[bytes] = ..., priority: _Optional[int] = ..., run_at_ms: _Optional[int] = ..., delay_ms: _Optional[int] = ..., max_attempts: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., retry_delay_ms: _Optional[int] = ..., idempotency_key: _Optional[str] = ..., unique: _Optional[_Union[Unique, _Mapping]] = ..., after: _Optional[_Iterable[_Union[After, _Mapping]]] = ..., events: _Optional[_Iterable[str]] = ..., key: _Optional[str] = ..., weight: _Optional[int] = ..., expires_ms: _Optional[int] = ..., needs: _Optional[_Iterable[str]] = ..., batch: _Optional[str] = ..., suspended: _Optional[bool] = ..., fence: _Optional[_Union[Fence, _Mapping]] = ..., allow_unknown_handler: _Optional[bool] = ..., retry_of: _Optional[int] = ...) -> None: ...
+    is_task: bool
+    unset: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, handler: _Optional[str] = ..., queue: _Optional[str] = ..., payload: _Optional[bytes] = ..., priority: _Optional[int] = ..., run_at_ms: _Optional[int] = ..., delay_ms: _Optional[int] = ..., max_attempts: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., retry_delay_ms: _Optional[int] = ..., idempotency_key: _Optional[str] = ..., unique: _Optional[_Union[Unique, _Mapping]] = ..., after: _Optional[_Iterable[_Union[After, _Mapping]]] = ..., events: _Optional[_Iterable[str]] = ..., key: _Optional[str] = ..., weight: _Optional[int] = ..., expires_ms: _Optional[int] = ..., needs: _Optional[_Iterable[str]] = ..., batch: _Optional[str] = ..., suspended: _Optional[bool] = ..., fence: _Optional[_Union[Fence, _Mapping]] = ..., allow_unknown_handler: _Optional[bool] = ..., retry_of: _Optional[int] = ..., is_task: _Optional[bool] = ..., unset: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class Fence(_message.Message):
     __slots__ = ("lock", "token")
@@ -495,7 +503,7 @@ class Submitted(_message.Message):
     def __init__(self, id: _Optional[int] = ..., state: _Optional[_Union[JobState, str]] = ..., index: _Optional[int] = ..., duplicate: _Optional[bool] = ...) -> None: ...
 
 class ClaimRequest(_message.Message):
-    __slots__ = ("worker", "queues", "handlers", "max_jobs", "lease_ms", "wait_ms", "session", "round_robin")
+    __slots__ = ("worker", "queues", "handlers", "max_jobs", "lease_ms", "wait_ms", "session", "round_robin", "as_declared", "reports_timeouts")
     WORKER_FIELD_NUMBER: _ClassVar[int]
     QUEUES_FIELD_NUMBER: _ClassVar[int]
     HANDLERS_FIELD_NUMBER: _ClassVar[int]
@@ -504,6 +512,8 @@ class ClaimRequest(_message.Message):
     WAIT_MS_FIELD_NUMBER: _ClassVar[int]
     SESSION_FIELD_NUMBER: _ClassVar[int]
     ROUND_ROBIN_FIELD_NUMBER: _ClassVar[int]
+    AS_DECLARED_FIELD_NUMBER: _ClassVar[int]
+    REPORTS_TIMEOUTS_FIELD_NUMBER: _ClassVar[int]
     worker: str
     queues: _containers.RepeatedScalarFieldContainer[str]
     handlers: _containers.RepeatedScalarFieldContainer[str]
@@ -512,7 +522,9 @@ class ClaimRequest(_message.Message):
     wait_ms: int
     session: SessionCall
     round_robin: bool
-    def __init__(self, worker: _Optional[str] = ..., queues: _Optional[_Iterable[str]] = ..., handlers: _Optional[_Iterable[str]] = ..., max_jobs: _Optional[int] = ..., lease_ms: _Optional[int] = ..., wait_ms: _Optional[int] = ..., session: _Optional[_Union[SessionCall, _Mapping]] = ..., round_robin: _Optional[bool] = ...) -> None: ...
+    as_declared: bool
+    reports_timeouts: bool
+    def __init__(self, worker: _Optional[str] = ..., queues: _Optional[_Iterable[str]] = ..., handlers: _Optional[_Iterable[str]] = ..., max_jobs: _Optional[int] = ..., lease_ms: _Optional[int] = ..., wait_ms: _Optional[int] = ..., session: _Optional[_Union[SessionCall, _Mapping]] = ..., round_robin: _Optional[bool] = ..., as_declared: _Optional[bool] = ..., reports_timeouts: _Optional[bool] = ...) -> None: ...
 
 class ClaimReply(_message.Message):
     __slots__ = ("jobs", "index")
@@ -665,14 +677,16 @@ class Failure(_message.Message):
     def __init__(self, lease: _Optional[_Union[LeaseRef, _Mapping]] = ..., error: _Optional[str] = ..., retry_after_ms: _Optional[int] = ..., non_retryable: _Optional[bool] = ...) -> None: ...
 
 class ReleaseRequest(_message.Message):
-    __slots__ = ("leases", "session", "delay_ms")
+    __slots__ = ("leases", "session", "delay_ms", "misfit")
     LEASES_FIELD_NUMBER: _ClassVar[int]
     SESSION_FIELD_NUMBER: _ClassVar[int]
     DELAY_MS_FIELD_NUMBER: _ClassVar[int]
+    MISFIT_FIELD_NUMBER: _ClassVar[int]
     leases: _containers.RepeatedCompositeFieldContainer[LeaseRef]
     session: SessionCall
     delay_ms: int
-    def __init__(self, leases: _Optional[_Iterable[_Union[LeaseRef, _Mapping]]] = ..., session: _Optional[_Union[SessionCall, _Mapping]] = ..., delay_ms: _Optional[int] = ...) -> None: ...
+    misfit: str
+    def __init__(self, leases: _Optional[_Iterable[_Union[LeaseRef, _Mapping]]] = ..., session: _Optional[_Union[SessionCall, _Mapping]] = ..., delay_ms: _Optional[int] = ..., misfit: _Optional[str] = ...) -> None: ...
 
 class ReportRequest(_message.Message):
     __slots__ = ("lease", "progress", "session")
@@ -711,18 +725,78 @@ class Step(_message.Message):
     def __init__(self, name: _Optional[str] = ..., value: _Optional[bytes] = ...) -> None: ...
 
 class RegisterRequest(_message.Message):
-    __slots__ = ("worker", "handlers", "labels", "stopping", "session")
+    __slots__ = ("worker", "handlers", "labels", "stopping", "session", "tasks")
     WORKER_FIELD_NUMBER: _ClassVar[int]
     HANDLERS_FIELD_NUMBER: _ClassVar[int]
     LABELS_FIELD_NUMBER: _ClassVar[int]
     STOPPING_FIELD_NUMBER: _ClassVar[int]
     SESSION_FIELD_NUMBER: _ClassVar[int]
+    TASKS_FIELD_NUMBER: _ClassVar[int]
     worker: str
     handlers: _containers.RepeatedScalarFieldContainer[str]
     labels: _containers.RepeatedCompositeFieldContainer[Label]
     stopping: bool
     session: SessionCall
-    def __init__(self, worker: _Optional[str] = ..., handlers: _Optional[_Iterable[str]] = ..., labels: _Optional[_Iterable[_Union[Label, _Mapping]]] = ..., stopping: _Optional[bool] = ..., session: _Optional[_Union[SessionCall, _Mapping]] = ...) -> None: ...
+    tasks: _containers.RepeatedCompositeFieldContainer[Task]
+    def __init__(self, worker: _Optional[str] = ..., handlers: _Optional[_Iterable[str]] = ..., labels: _Optional[_Iterable[_Union[Label, _Mapping]]] = ..., stopping: _Optional[bool] = ..., session: _Optional[_Union[SessionCall, _Mapping]] = ..., tasks: _Optional[_Iterable[_Union[Task, _Mapping]]] = ...) -> None: ...
+
+class Task(_message.Message):
+    __slots__ = ("job", "arguments", "worker", "needs_queue")
+    JOB_FIELD_NUMBER: _ClassVar[int]
+    ARGUMENTS_FIELD_NUMBER: _ClassVar[int]
+    WORKER_FIELD_NUMBER: _ClassVar[int]
+    NEEDS_QUEUE_FIELD_NUMBER: _ClassVar[int]
+    job: NewJob
+    arguments: _containers.RepeatedCompositeFieldContainer[Argument]
+    worker: str
+    needs_queue: bool
+    def __init__(self, job: _Optional[_Union[NewJob, _Mapping]] = ..., arguments: _Optional[_Iterable[_Union[Argument, _Mapping]]] = ..., worker: _Optional[str] = ..., needs_queue: _Optional[bool] = ...) -> None: ...
+
+class Argument(_message.Message):
+    __slots__ = ("name", "type", "optional", "default")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    TYPE_FIELD_NUMBER: _ClassVar[int]
+    OPTIONAL_FIELD_NUMBER: _ClassVar[int]
+    DEFAULT_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    type: str
+    optional: bool
+    default: str
+    def __init__(self, name: _Optional[str] = ..., type: _Optional[str] = ..., optional: _Optional[bool] = ..., default: _Optional[str] = ...) -> None: ...
+
+class TasksRequest(_message.Message):
+    __slots__ = ("after", "with_arguments")
+    AFTER_FIELD_NUMBER: _ClassVar[int]
+    WITH_ARGUMENTS_FIELD_NUMBER: _ClassVar[int]
+    after: str
+    with_arguments: bool
+    def __init__(self, after: _Optional[str] = ..., with_arguments: _Optional[bool] = ...) -> None: ...
+
+class TasksReply(_message.Message):
+    __slots__ = ("tasks", "next")
+    TASKS_FIELD_NUMBER: _ClassVar[int]
+    NEXT_FIELD_NUMBER: _ClassVar[int]
+    tasks: _containers.RepeatedCompositeFieldContainer[Task]
+    next: str
+    def __init__(self, tasks: _Optional[_Iterable[_Union[Task, _Mapping]]] = ..., next: _Optional[str] = ...) -> None: ...
+
+class ForgetTaskRequest(_message.Message):
+    __slots__ = ("handler", "queue", "session")
+    HANDLER_FIELD_NUMBER: _ClassVar[int]
+    QUEUE_FIELD_NUMBER: _ClassVar[int]
+    SESSION_FIELD_NUMBER: _ClassVar[int]
+    handler: str
+    queue: str
+    session: SessionCall
+    def __init__(self, handler: _Optional[str] = ..., queue: _Optional[str] = ..., session: _Optional[_Union[SessionCall, _Mapping]] = ...) -> None: ...
+
+class ForgetTaskReply(_message.Message):
+    __slots__ = ("changed", "index")
+    CHANGED_FIELD_NUMBER: _ClassVar[int]
+    INDEX_FIELD_NUMBER: _ClassVar[int]
+    changed: bool
+    index: int
+    def __init__(self, changed: _Optional[bool] = ..., index: _Optional[int] = ...) -> None: ...
 
 class Label(_message.Message):
     __slots__ = ("name", "capacity")

@@ -3,11 +3,12 @@
 import dataclasses
 from datetime import datetime
 from typing import Any, Literal, get_origin
-from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from pydantic import BaseModel
 from pydantic.fields import FieldInfo
 from pydantic_core import core_schema
+
+from .zones import zone_name, zone_named
 
 
 def adjusted(schema: Any) -> Any:
@@ -27,6 +28,14 @@ def adjusted(schema: Any) -> Any:
     return {key: part if key in ("default", "metadata") else adjusted(part) for key, part in schema.items()}
 
 
+def has_classes(schema: Any) -> bool:
+    if isinstance(schema, list | tuple):
+        return any(map(has_classes, schema))
+    return isinstance(schema, dict) and (
+        schema.get("type") in ("model", "dataclass") or has_classes([*schema.values()])
+    )
+
+
 def decides_on_unknown_fields(schema: Any) -> bool:
     """Whether a class in a core schema sets pydantic's `extra` to accept fields that it does not know."""
     if isinstance(schema, list | tuple):
@@ -39,8 +48,8 @@ def decides_on_unknown_fields(schema: Any) -> bool:
 def _write_time(moment: object, write: core_schema.SerializerFunctionWrapHandler) -> object:
     """Appends the zone as RFC 9557 does, since an offset alone is wrong after the next change of the clocks."""
     text = write(moment)
-    if isinstance(moment, datetime) and isinstance(moment.tzinfo, ZoneInfo) and moment.tzinfo.key not in (None, "UTC"):
-        return f"{text}[{moment.tzinfo.key}]"
+    if isinstance(moment, datetime) and (name := zone_name(moment)):
+        return f"{text}[{name}]"
     return text
 
 
@@ -48,16 +57,13 @@ def _read_time(text: object, read: core_schema.ValidatorFunctionWrapHandler) -> 
     if not isinstance(text, str) or not text.endswith("]"):
         return read(text)
     stamp, _, name = text[:-1].partition("[")
-    try:
-        zone = ZoneInfo(name)
-    except (ZoneInfoNotFoundError, OSError):
-        raise ValueError(f"the time zone {name!r} is unknown") from None
+    zone = zone_named(name)
     moment: datetime = read(stamp)
     return moment.astimezone(zone) if moment.tzinfo else moment.replace(tzinfo=zone)
 
 
-def unset_fields(value: object, *, is_result: bool) -> dict[Any, Any]:
-    """Returns the fields to leave out, in the form of pydantic's `exclude`, so that models arrive with them unset."""
+def unset_fields(value: object) -> dict[Any, Any]:
+    """Returns an argument's unset fields in the form of pydantic's `exclude`, so that they arrive unset."""
     left_out: dict[Any, Any] = {}
     parts: dict[Any, Any] = {}
     if isinstance(value, BaseModel):
@@ -67,13 +73,13 @@ def unset_fields(value: object, *, is_result: bool) -> dict[Any, Any]:
                 left_out[name] = True
     elif dataclasses.is_dataclass(value):
         parts = {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
-        if not is_result:  # The reader of an argument takes a field without `init` for an unknown one.
-            left_out = {field.name: True for field in dataclasses.fields(value) if not field.init}
+        # The reader would take a field without `init` for an unknown one.
+        left_out = {field.name: True for field in dataclasses.fields(value) if not field.init}
     elif isinstance(value, list | tuple):
         parts = dict(enumerate(value))
     elif isinstance(value, dict):
         parts = value
-    inside = {key: unset_fields(part, is_result=is_result) for key, part in parts.items()}
+    inside = {key: unset_fields(part) for key, part in parts.items()}
     return {key: fields for key, fields in inside.items() if fields} | left_out
 
 

@@ -33,9 +33,9 @@ LOOK_EVERY = 0.25  # how often to check whether the worker has exited
 ABANDON_TIMEOUT = 4.0
 START_TIMEOUT = 30.0
 
-# The phase, the job, its token and its attempt.
-RECORD = struct.Struct("<BQQI")
-SIGN_OF_LIFE = RECORD.pack(Phase.GONE, 0, 0, 0)
+# The phase, the job, its token, its attempt, its timeout in milliseconds, and the time at which that ends.
+RECORD = struct.Struct("<BQQIQd")
+SIGN_OF_LIFE = RECORD.pack(Phase.GONE, 0, 0, 0, 0, 0)
 UNSENT_BYTES_MAX = 16 << 20
 
 # The keeper imports this package from the worker's `sys.path`. It ignores SIGTERM, because a service manager signals
@@ -52,6 +52,7 @@ class IfStuck(NamedTuple):
 
     after: float = math.inf
     kills: bool = False  # whether the keeper also kills the worker
+    kills_after_timeout: bool = False  # Otherwise the keeper goes on renewing the lease of a job that has timed out.
 
 
 class Keeper:
@@ -83,7 +84,7 @@ class Keeper:
 
     def tell(self, changed: Iterable[Lease]) -> None:
         """Sends the leases' phases without blocking. Whatever does not fit in the pipe is sent by the next call."""
-        records = [RECORD.pack(lease.phase, lease.job.id, lease.job.token, lease.job.attempt) for lease in changed]
+        records = [_record_of(lease) for lease in changed]
         self._unsent += b"".join(records) or SIGN_OF_LIFE
         with suppress(OSError):
             del self._unsent[: os.write(self._pipe, self._unsent)]
@@ -127,14 +128,21 @@ class Journal:
         whole = len(data) - len(data) % RECORD.size
         self._rest = data[whole:]
         self.heard_at = clock.monotonic()
-        latest = {(job, token): (phase, attempt) for phase, job, token, attempt in RECORD.iter_unpack(data[:whole])}
-        for (job, token), (phase, attempt) in latest.items():
+        latest = {(job, token): (phase, *rest) for phase, job, token, *rest in RECORD.iter_unpack(data[:whole])}
+        for (job, token), (phase, attempt, timeout_ms, times_out_at) in latest.items():
             if phase == Phase.GONE:
                 self.held.pop((job, token), None)
             else:
-                lease = Lease(wire.ClaimedJob(id=job, token=token, attempt=attempt), self._group_count)
+                claimed = wire.ClaimedJob(id=job, token=token, attempt=attempt, timeout_ms=timeout_ms)
+                lease = Lease(claimed, self._group_count)
                 lease.phase = Phase(phase)
+                lease.times_out_at = times_out_at
                 self.held[job, token] = lease
+
+
+def _record_of(lease: Lease) -> bytes:
+    job = lease.job
+    return RECORD.pack(lease.phase, job.id, job.token, job.attempt, job.timeout_ms, lease.times_out_at)
 
 
 def main() -> None:
@@ -162,13 +170,14 @@ def _stand_by(client: Client, journal: Journal, worker: int, length: float, if_s
             gives_up_at = math.inf
         if now - max(journal.heard_at, renewed_at) >= SILENT_AFTER * length and not _is_suspended(worker):
             renewed_at = now
-            if now < gives_up_at:
+            is_overdue = any(lease.runs_past_timeout(if_stuck.after) for lease in journal.held.values())
+            if (is_overdue and if_stuck.kills_after_timeout) or (now >= gives_up_at and if_stuck.kills):
+                print("a handler holds the GIL and does not stop; its process is killed", file=sys.stderr)
+                os.kill(worker, signal.SIGKILL)
+            elif now < gives_up_at:
                 _stand_in(client, list(journal.held.values()), length)
                 if any(lease.stop_reason for lease in journal.held.values()):
                     gives_up_at = min(gives_up_at, now + if_stuck.after)
-            elif if_stuck.kills:
-                print("a handler holds the GIL and does not stop; its process is killed", file=sys.stderr)
-                os.kill(worker, signal.SIGKILL)
         time.sleep(READ_EVERY)
         sockets.wait(0, min(LOOK_EVERY, length / 20))
 

@@ -71,6 +71,7 @@ class Outcome:
     delay_ms: int | None = None
     note: Note | None = None
     lacks_result: bool = False  # `result` then says why
+    misfit: str = ""  # why the arguments of a released job do not fit
 
 
 DONE = Outcome(End.ACK)
@@ -91,12 +92,16 @@ class Lease:
         self.stop_reason = ""
         self.is_cancelled = False
         self.is_lost = False
+        self.times_out_at = math.inf  # set if the worker enforces the timeout
         self.on_stop: Callable[[], object] | None = None
         self.on_settled: Callable[[], object] | None = None
         self.on_refused: Callable[[], object] | None = None  # The outcome arrived after the lease had ended.
 
     def may_start(self) -> bool:
         return self.phase < Phase.ENDED and not self.stop_reason and clock.monotonic() < self.valid_until
+
+    def runs_past_timeout(self, by: float = 0.0) -> bool:
+        return Phase.RESERVED < self.phase < Phase.ENDED and clock.monotonic() >= self.times_out_at + by
 
     def would_start_twice_after(self, outcome: Outcome) -> bool:
         """Returns whether this outcome would requeue a started single-attempt job without the handler asking."""
@@ -149,7 +154,7 @@ def settle(client: Caller, outcomes: dict[Lease, Outcome], timeout: float = TIME
     _record(client, {lease: outcome.note for lease, outcome in outcomes.items() if outcome.note}, timeout)
     alike = defaultdict(list)
     for lease, outcome in outcomes.items():
-        alike[outcome.end, outcome.delay_ms].append(lease)
+        alike[outcome.end, outcome.delay_ms, outcome.misfit].append(lease)
     for leases in alike.values():
         largest = max(len(outcomes[lease].result) + ERROR_BYTES_MAX for lease in leases)
         for batch in _batches(leases, max(min(BATCH_BYTES_MAX // largest, LEASES_MAX), 1)):
@@ -165,9 +170,11 @@ def record_starts(client: Caller, leases: Iterable[Lease], timeout: float = TIME
 def abandon(client: Caller, leases: list[Lease], timeout: float, has_crashed: bool) -> None:
     """Settles the jobs of a worker that has exited. Only the jobs that it was running lose an attempt."""
     known = {Phase.RESERVED: RELEASED, Phase.RETURNED: RELEASED, Phase.COMPLETED: DONE}
-    interrupted = [lease for lease in leases if lease.phase not in known]
+    outcomes = {lease: known[lease.phase] for lease in leases if lease.phase in known}
+    outcomes |= {lease: _ended_with_process(lease) for lease in leases if lease.runs_past_timeout()}
+    interrupted = [lease for lease in leases if lease not in outcomes]
     with logged("give jobs back"):
-        list(settle(client, {lease: known[lease.phase] for lease in leases if lease.phase in known}, timeout))
+        list(settle(client, outcomes, timeout))
         record_starts(client, interrupted, timeout)
         if has_crashed:
             _record(client, {lease: _crash_note(lease.job.attempt) for lease in interrupted}, timeout)
@@ -189,6 +196,11 @@ def logged(action: str) -> Iterator[None]:
         yield
     except Error as error:
         logger.warning("cannot %s: %s", action, error)
+
+
+def _ended_with_process(lease: Lease) -> Outcome:
+    error = f"timed out: attempt {lease.job.attempt} took over {lease.job.timeout_ms} ms, and ended with its process"
+    return Outcome(End.FAIL, error=error)
 
 
 def _crash_note(attempt: int) -> Note:
@@ -236,6 +248,8 @@ def _settle_alike(client: Caller, outcomes: dict[Lease, Outcome], timeout: float
     for lease, settled in zip(outcomes, reply.settled, strict=True):
         if settled.refused and not lease.stop_reason:
             logger.warning("cannot settle job %d: %s", lease.job.id, settled.refused)
+        if outcomes[lease].misfit and settled.state == wire.JOB_STATE_DISCARDED:
+            logger.warning("job %d (%s) is discarded: no worker has fitted it", lease.job.id, lease.job.handler)
         if callback := lease.on_refused if settled.refused else lease.on_settled:
             callback()
 
@@ -250,7 +264,8 @@ def _request(outcomes: dict[Lease, Outcome]) -> Message:
             ]
         )
     if first.end == End.RELEASE:  # A release also completes a cancellation that a client has requested.
-        return wire.ReleaseRequest(leases=[lease.ref for lease in outcomes], delay_ms=first.delay_ms)
+        misfit = cut(first.misfit, ERROR_BYTES_MAX)
+        return wire.ReleaseRequest(leases=[lease.ref for lease in outcomes], delay_ms=first.delay_ms, misfit=misfit)
     request = wire.FailRequest()
     for lease, own in outcomes.items():
         error = cut(own.error, ERROR_BYTES_MAX)

@@ -1,34 +1,41 @@
 """The jobs that a client returns: their states have names, and a missing result cannot be read as an empty one."""
 
-from enum import IntEnum
+from enum import Enum
 from typing import TYPE_CHECKING, Any, overload
 
 from . import jobs_pb2 as wire
 from .errors import NoResult
 
 
-class JobState(IntEnum):
-    """The state of a job. It equals both its name, such as `"completed"`, and its number in `wire`."""
+class JobState(str, Enum):
+    """The state of a job. It is its name, such as `"completed"`, and also equals its number in `wire`."""
 
-    UNSPECIFIED = wire.JOB_STATE_UNSPECIFIED
-    SCHEDULED = wire.JOB_STATE_SCHEDULED
-    AVAILABLE = wire.JOB_STATE_AVAILABLE
-    RUNNING = wire.JOB_STATE_RUNNING
-    RETRYABLE = wire.JOB_STATE_RETRYABLE
-    COMPLETED = wire.JOB_STATE_COMPLETED
-    CANCELLED = wire.JOB_STATE_CANCELLED
-    DISCARDED = wire.JOB_STATE_DISCARDED
-    BLOCKED = wire.JOB_STATE_BLOCKED
-    SUSPENDED = wire.JOB_STATE_SUSPENDED
+    UNSPECIFIED = "unspecified"
+    SCHEDULED = "scheduled"
+    AVAILABLE = "available"
+    RUNNING = "running"
+    RETRYABLE = "retryable"
+    COMPLETED = "completed"
+    CANCELLED = "cancelled"
+    DISCARDED = "discarded"
+    BLOCKED = "blocked"
+    SUSPENDED = "suspended"
+
+    @classmethod
+    def _missing_(cls, value: object) -> "JobState | None":
+        return _BY_NUMBER.get(value) if isinstance(value, int) else None
+
+    def __index__(self) -> int:
+        return wire.JobState.Value(f"JOB_STATE_{self.name}")
 
     def __eq__(self, other: object) -> bool:
-        return other == (str(self) if isinstance(other, str) else int(self))
+        return _BY_NUMBER.get(other) is self if isinstance(other, int) else str.__eq__(self, other)
 
     def __ne__(self, other: object) -> bool:
         return not self == other
 
     def __hash__(self) -> int:
-        return int(self)
+        return str.__hash__(self)
 
     def __str__(self) -> str:
         return self.name.lower()
@@ -39,6 +46,8 @@ class JobState(IntEnum):
     def __repr__(self) -> str:
         return str(self)
 
+
+_BY_NUMBER = {state.__index__(): state for state in JobState}
 
 if TYPE_CHECKING:
 

@@ -2,20 +2,22 @@
 
 import copy
 import inspect
-from collections.abc import Awaitable, Callable, Coroutine, Iterable
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping
 from dataclasses import dataclass
 from datetime import datetime
-from functools import cache, update_wrapper
+from functools import cache, partial, update_wrapper
 from typing import TYPE_CHECKING, Any, Generic, ParamSpec, Protocol, TypeVar, cast, overload
 
 from typing_extensions import Self, Unpack
 
 from . import jobs_pb2 as wire
 from .client import Client
+from .decimals import parse_exactly
+from .declaration import DEFAULT_QUEUE, declaration
 from .errors import JobFailed, NoResult
-from .job import Discard, Job, refuse_generator
-from .options import JobOptions, JobRef, new_job
-from .results import JobState
+from .failures import first_failure
+from .job import Discard, Job, Misfit, Retry, Snooze, refuse_generator
+from .options import OF_TASK, JobId, JobOptions, JobRef, id_of, new_job
 from .steps import Steps, run, run_async, steps_of
 from .values import Duration, Unstorable
 
@@ -63,7 +65,8 @@ class TaskJob(JobRef, Generic[R]):
         if job.handler != self._task.name:
             raise ValueError(f"expected a job of {self._task.name}, but job {self.id} is of {job.handler}")
         if job.state != wire.JOB_STATE_COMPLETED:
-            raise JobFailed(self.id, JobState(job.state), job.error)
+            cause = yield from first_failure(self._task._client, job)
+            raise JobFailed(self.id, job.state, cause.error, cause)
         try:
             return cast(R, self._task._codec().result.decode(job.result or b"null"))
         except ValueError as error:
@@ -79,7 +82,7 @@ class Call(Generic[R]):
 
     def schedule(self, name: str, cron: str, **options: Unpack[ScheduleOptions]) -> wire.ScheduleReply:
         """Adds a schedule that submits this call, or replaces the schedule of this name."""
-        merged: ScheduleOptions = {**self.task._options, **options}
+        merged = cast(ScheduleOptions, self.task._for_cluster({**self.task._options, **options}))
         return self.task._client.set_schedule(name, cron, self.task.name, self.payload, **merged)
 
 
@@ -100,6 +103,7 @@ class Task(Generic[P, R, D]):
         self._client = client
         self._function = function
         self._codec = codec
+        self._declaration = cache(partial(declaration, function, name, options))
         # The name cannot be misspelled, so the job may wait for the first worker.
         self._options: JobOptions = {"allow_unknown_handler": True, **options}
         self._changes: JobOptions = {}  # the part that `options` has set
@@ -134,12 +138,13 @@ class Task(Generic[P, R, D]):
     async def submit_bulk_async(self, calls: Iterable[Call[R]]) -> list[TaskJob[R]]:
         return await run_async(self._submit_bulk(list(calls)))
 
-    def job(self, job_id: int) -> TaskJob[R]:
+    def job(self, job_id: JobId) -> TaskJob[R]:
         """Returns an earlier job of this task, such as a parent of the running job."""
-        return TaskJob(self, job_id)
+        return TaskJob(self, id_of(job_id))
 
     def _submit(self, call: Call[R]) -> Steps[TaskJob[R]]:
-        submitted = yield from steps_of(Client.submit)(self._client, self.name, call.payload, **self._options)
+        options = self._for_cluster(self._options)
+        submitted = yield from steps_of(Client.submit)(self._client, self.name, call.payload, **options)
         return self.job(submitted.id)
 
     def _submit_bulk(self, calls: list[Call[R]]) -> Steps[list[TaskJob[R]]]:
@@ -156,14 +161,30 @@ class Task(Generic[P, R, D]):
             raise TypeError(f"expected {self.name}.bind(...) in a bulk, got {call!r:.80}")
         # Only what `options` has changed on the call overrides what it has changed on the bulk.
         options: JobOptions = {**self._options, **call.task._changes}
-        return new_job(self.name, call.payload, options)
+        return new_job(self.name, call.payload, self._for_cluster(options))
 
-    def _handle(self, job: Job) -> Any:
-        fields = job.json() if job.payload else {}
+    def _for_cluster(self, options: Mapping[str, object]) -> JobOptions:
+        """Names the queue, since another program may have a task of this name. `None` removes a declared option."""
+        removed = [name for name, value in options.items() if value is None]
+        return cast(JobOptions, {**options, "queue": options.get("queue") or DEFAULT_QUEUE, OF_TASK: removed})
+
+    def _prepare(self, job: Job) -> Callable[[], Any]:
+        """Reads a job's arguments, and returns the call of the function."""
+        try:
+            fields = parse_exactly(job.payload) if job.payload else {}
+        except ValueError as error:
+            raise Discard(f"the payload is no JSON: {error}") from error
         if not isinstance(fields, dict):
             raise Discard(f"expected a JSON object with the arguments of {self.name}, got {job.payload!r:.80}")
-        # Arguments that do not fit only fail the attempt, because during a deploy they may fit the next worker.
-        args, kwargs = self._codec().decode_arguments(fields)
+        try:
+            args, kwargs = self._codec().decode_arguments(fields)
+        except (Discard, Retry, Snooze):  # A validator has decided.
+            raise
+        except Exception as error:  # During a deploy, they may fit the next worker.
+            raise Misfit(str(error) or type(error).__name__) from error
+        return partial(self._run, args, kwargs)
+
+    def _run(self, args: list[Any], kwargs: dict[str, Any]) -> Any:
         function: Callable[..., object] = self._function
         result = function(*args, **kwargs)
         return self._encode_awaited(result) if inspect.isawaitable(result) else self._encode(result)

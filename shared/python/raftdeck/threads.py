@@ -5,10 +5,12 @@ import queue
 import threading
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
+from functools import partial
 from typing import ParamSpec, TypeVar
 
 from . import django_db
 from .job import running_job
+from .loop_task import with_plain_hooks
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -53,20 +55,26 @@ class HandlerThreads:
 class CallThreads(ThreadPoolExecutor):
     """The executor for `asyncio.to_thread`.
 
-    Its threads serve many jobs, so each call counts as a request for Django. A job knows its calls, so that the worker
-    notices one that hangs after a cancellation. Otherwise such calls would silently use up the threads.
+    If a job has plain hooks, its calls go to its own thread, unless that is busy. The threads of this pool serve many
+    jobs, so each call counts as a request for Django. A job knows its calls, so that the worker notices one that hangs
+    after a cancellation. Otherwise such calls would silently use up the threads.
     """
 
     def submit(self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
+        if (own := with_plain_hooks.get(None)) and own.is_idle():
+            return own.submit(function, *args, **kwargs)
+        job = running_job.get(None)
+        bound = partial(function, *args, **kwargs)
+
         def call() -> T:
             django_db.close_old_connections()
             try:
-                return function(*args, **kwargs)
+                return job._run_call(bound) if job else bound()
             finally:
                 django_db.close_old_connections()
 
         future = super().submit(call)
-        if job := running_job.get(None):
+        if job:
             job._count_calls(1)
             future.add_done_callback(lambda _: job._count_calls(-1))
         return future

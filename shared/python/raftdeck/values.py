@@ -51,23 +51,23 @@ def to_bytes(value: Value) -> bytes:
     try:
         text = json.dumps(value, separators=(",", ":"), allow_nan=False)
     except TypeError:  # The hook `default` would not reach the keys of a dict.
-        text = json.dumps(_as_json(value), separators=(",", ":"), allow_nan=False)
+        text = json.dumps(as_json(value), separators=(",", ":"), allow_nan=False)
     return text.encode()
 
 
-def _as_json(value: Any) -> Any:
+def as_json(value: Any) -> Any:
     if isinstance(value, dict):
-        return {_as_json(key): _as_json(item) for key, item in value.items()}
+        return {as_json(key): as_json(item) for key, item in value.items()}
     if isinstance(value, list | tuple):
-        return tuple(_as_json(item) for item in value)
+        return tuple(as_json(item) for item in value)
     if isinstance(value, Enum):
-        return _as_json(value.value)
+        return as_json(value.value)
     if isinstance(value, UUID | Decimal):
         return str(value)
     if isinstance(value, date | time):
         return value.isoformat()
     if dataclasses.is_dataclass(type(value)):
-        return {field.name: _as_json(getattr(value, field.name)) for field in dataclasses.fields(value)}
+        return {field.name: as_json(getattr(value, field.name)) for field in dataclasses.fields(value)}
     if hasattr(type(value), "model_dump"):
         return value.model_dump(mode="json")
     return value

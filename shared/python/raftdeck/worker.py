@@ -10,9 +10,9 @@ import math
 import os
 import queue
 import threading
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from concurrent.futures import Future, wait
-from contextlib import AbstractContextManager, ExitStack, asynccontextmanager, closing, contextmanager, suppress
+from contextlib import ExitStack, closing, suppress
 from contextvars import copy_context
 from functools import partial
 from typing import Any, TypeVar, cast
@@ -26,12 +26,15 @@ from .codes import StatusCode as Code
 from .engine import STOP_TIMEOUT, Engine, Order, Profile
 from .errors import Error, Refused
 from .forks import on_signals
-from .job import Interrupted, Job
+from .hooks import Around, Attempt, JobHooks, check_around, check_plain
+from .interrupts import Interrupted
+from .job import Job
 from .keeper import IfStuck
 from .leases import LEASES_MAX, RELEASED, End, Lease, Outcome
 from .options import JobOptions
 from .task import Task, TaskDecorator
 from .threads import CallThreads, HandlerThreads
+from .timeouts import Timeouts
 from .values import BUILT_IN_HANDLERS, Duration, Value, process_name, to_seconds
 
 # All times are in seconds.
@@ -42,20 +45,23 @@ LOOP_TURN = 1.0  # how often the loop of the async handlers shows that it is not
 STUCK_AFTER = 5.0  # since a handler was asked to stop
 CLEANUP_TIMEOUT = 2.0  # for the handlers that are interrupted at the end of the grace
 SHUTDOWN_TIMEOUT = 10.0  # for all shutdown hooks
+EXIT_TIMEOUT = 10.0  # for a process whose handler cannot be interrupted
 
 LABELS_MAX = 16
+CALL_THREADS_MIN = 32
+QUEUES_IN_LOG_MAX = 10
 
 logger = logging.getLogger("raftdeck")
 
 Handler = Callable[[Job], Value | Awaitable[Value]]
 H = TypeVar("H", bound=Handler)
 C = TypeVar("C", bound=Callable[[], object])
-Around = Callable[[Job], AbstractContextManager[object]]
 A = TypeVar("A", bound=Around)
 
 
 class Worker:
-    """Runs up to `concurrency` jobs at a time, from `queues` or else from all queues.
+    """Runs up to `concurrency` jobs at a time, from `queues`. By default, it takes each task from the queue that the
+    task declares, and each handler from all queues.
 
     `name` must be unique in the cluster. `labels` has the capacity of each label; 0 is no limit. A job is retried if
     its worker is silent for `lease` seconds. When the worker stops, running jobs have `grace` seconds to finish.
@@ -76,21 +82,19 @@ class Worker:
         round_robin: bool = False,
         isolate: bool = False,
     ) -> None:
-        if not 1 <= concurrency <= LEASES_MAX:
-            raise ValueError(f"expected a concurrency from 1 to {LEASES_MAX}, got {concurrency}")
         self.name = name or process_name(os.getpid())
         self._client = client
         self._submitter = client  # for its tasks; `run` pins `_client` to one cluster
         self._queues = [queues] if isinstance(queues, str) else list(queues)
-        self._concurrency = concurrency
+        self._concurrency = checked_concurrency(concurrency)
         self._labels = [wire.Label(name=label, capacity=capacity) for label, capacity in (labels or {}).items()]
         self._lease = to_seconds("lease", lease)
         self._grace = to_seconds("grace", grace)
         self._isolate = isolate
         self._order = Order.IN_TURN if round_robin else Order.OLDEST
-        self._handlers: dict[str, Handler] = {}
-        self._cleanups: list[Callable[[], object]] = []
-        self._arounds: list[Around] = []
+        self._handlers: dict[str, Handler | Task[..., Any, Any]] = {}
+        self._hooks = JobHooks()
+        self._timeouts = Timeouts()
         self._startups: list[Callable[[], object]] = []
         self._shutdowns: list[Callable[[], object]] = []
         self._test_node: redirects.Target | None = None  # to which the calls of its handlers go
@@ -101,10 +105,13 @@ class Worker:
         self._count = 0  # of Raft groups
         # Requests to stop, each with its error if it has one. Unlike an event, this is safe in a signal handler.
         self._stops: queue.SimpleQueue[Exception | None] = queue.SimpleQueue()
-        self._loop: asyncio.AbstractEventLoop | None = None  # of all async handlers
+        self._loop: tuple[asyncio.AbstractEventLoop, CallThreads] | None = None  # of all async handlers
         self._loop_turned_at = math.inf
         self._stuck: set[Job] = set()
         self._stops_if_stuck = False  # because another process takes its place
+        self._owns_process = False
+        self._is_retiring = False  # A handler has outlasted its timeout, so the process ends after its other jobs.
+        self._on_retiring: Callable[[], None] | None = None
         self._signalled_at = float("inf")
         self._is_hurried = False
         self._stopping = threading.Event()
@@ -118,7 +125,7 @@ class Worker:
 
         def add(function: Callable[..., Any]) -> Task[..., Any, Any]:
             task: Task[..., Any, Any] = Task(self._submitter, function, name or function.__name__, options)
-            self.handler(task.name)(task._handle)
+            self.handler(task.name)(cast(Handler, task))
             return task
 
         return cast(TaskDecorator, add)
@@ -137,23 +144,22 @@ class Worker:
         return add
 
     def after_job(self, cleanup: C) -> C:
-        """Registers a function, plain or async, to call without arguments whenever a handler has ended.
+        """Registers a function to call without arguments after each job, once the `around_job` hooks have exited.
 
-        It runs in the thread of a plain handler, and in the task of an async one. An error in it is only logged.
+        A plain function runs in the job's thread, and an async one in the job's asyncio task. An error is only logged.
         """
-        _check_hook("after_job", cleanup)
-        self._cleanups.append(cleanup)
+        check_plain("after_job", cleanup)
+        self._hooks.cleanups.append(cleanup)
         return cleanup
 
     def around_job(self, hook: A) -> A:
         """Registers a function that takes a job and returns a context manager, inside which the handler runs.
 
-        The context manager sees the handler's exception, but cannot suppress it. Its own exception fails the attempt,
-        as a failed commit must. An async handler sees the context variables that it sets.
+        A plain context manager runs in the job's thread, and an async one in the job's asyncio task. It sees the
+        handler's exception, but cannot suppress it. Its own exception fails the attempt, as a failed commit must.
         """
-        if inspect.isgeneratorfunction(hook) or inspect.iscoroutinefunction(hook) or _is_async_generator(hook):
-            raise TypeError(f"expected a plain function with @contextmanager for around_job, got {hook!r}")
-        self._arounds.append(hook)
+        check_around(hook)
+        self._hooks.arounds.append(hook)
         return hook
 
     def on_startup(self, hook: C) -> C:
@@ -161,25 +167,27 @@ class Worker:
 
         An async function runs on the loop of the async handlers. If the function raises, so does `run`.
         """
-        _check_hook("on_startup", hook)
+        check_plain("on_startup", hook)
         self._startups.append(hook)
         return hook
 
     def on_shutdown(self, hook: C) -> C:
         """Registers a function, plain or async, to call in the same way after the last job. An error is only logged."""
-        _check_hook("on_shutdown", hook)
+        check_plain("on_shutdown", hook)
         self._shutdowns.append(hook)
         return hook
 
     def run(self) -> None:
         """Runs jobs until `stop` is called or, in the main thread, until SIGTERM or SIGINT. A second signal ends the grace.
 
-        Waits for a cluster that is down. Raises `Refused` if the cluster does not accept the worker.
+        Waits for a cluster that is down. Raises `Refused` if the cluster does not accept the worker. In the main thread,
+        exits the process after its other jobs if a handler has timed out and cannot be interrupted.
         """
         if self._stopping.is_set():
             raise RuntimeError("this worker has stopped; expected a new one")
         self._test_node = self._test_node or redirects.target_of(self._client._nodes.given)
         self._client = self._client._for_leases()
+        self._owns_process = threading.current_thread() is threading.main_thread()
         with on_signals(self._on_signal):
             if not self._wait_for_cluster():
                 return
@@ -191,6 +199,8 @@ class Worker:
                         self._shut_down()
             finally:
                 self._has_shut_down = True
+        if self._is_retiring and not self._stops_if_stuck:
+            _exit_process("a handler has timed out and cannot be interrupted, so this process exits")
 
     def _work(self) -> None:
         self._engine = Engine(self._client, self._profile())
@@ -220,7 +230,7 @@ class Worker:
     def _run_hook(self, hook: Callable[[], object], gives_up: Callable[[], bool]) -> bool:
         """Runs a hook, and returns whether it has finished."""
         with redirects.for_handler(self._test_node):
-            running = asyncio.run_coroutine_threadsafe(_called(hook), self._event_loop())
+            running = asyncio.run_coroutine_threadsafe(_called(hook), self._event_loop()[0])
         while not wait([running], LOOK_EVERY).done:
             if gives_up():
                 running.cancel()
@@ -246,8 +256,7 @@ class Worker:
             isolate=self._isolate,
         )
         copy._handlers = self._handlers
-        copy._cleanups = self._cleanups
-        copy._arounds = self._arounds
+        copy._hooks = self._hooks
         copy._startups = self._startups
         copy._shutdowns = self._shutdowns
         return copy
@@ -270,13 +279,13 @@ class Worker:
         return bool(self._count)
 
     def _wait_for_stop(self) -> None:
-        while True:
-            self._notice_stuck()
+        while not self._is_retiring:
             # A signal that another thread receives does not wake this one.
             with suppress(queue.Empty):
                 if error := self._stops.get(timeout=LOOK_EVERY):
                     raise error
                 return
+            self._notice_stuck()
 
     def _profile(self) -> Profile:
         return Profile(
@@ -286,10 +295,26 @@ class Worker:
             deliver=self._start,
             on_error=self._stops.put,
             labels=self._shown_labels,
+            tasks=self._declarations if self._tasks() else None,
+            on_registered=self._log_ready,
+            reports_timeouts=True,
             order=self._order,
             isolate=self._isolate,
-            if_stuck=IfStuck(STUCK_AFTER, kills=self._stops_if_stuck),
+            if_stuck=IfStuck(STUCK_AFTER, kills=self._stops_if_stuck, kills_after_timeout=self._owns_process),
         )
+
+    def _tasks(self) -> list[Task[..., Any, Any]]:
+        return [handler for handler in list(self._handlers.values()) if isinstance(handler, Task)]
+
+    def _declarations(self) -> list[wire.Task]:
+        return [task._declaration() for task in self._tasks()]
+
+    def _log_ready(self) -> None:
+        tasks = self._tasks()
+        queues = self._queues or sorted({task._declaration().job.queue for task in tasks})
+        shown = ", ".join(queues[:QUEUES_IN_LOG_MAX] + ["..."] * (len(queues) > QUEUES_IN_LOG_MAX)) or "all"
+        text = "worker %s is ready: concurrency %d, tasks %d, other handlers %d, queues %s"
+        logger.info(text, self.name, self._concurrency, len(tasks), len(self._handlers) - len(tasks), shown)
 
     def _shown_labels(self) -> list[wire.Label]:
         if self._stuck and len(self._labels) < LABELS_MAX:
@@ -309,6 +334,7 @@ class Worker:
         """Returns whether the job has completed."""
 
         def handler(job: Job) -> Value:
+            own = self._handlers[lease.job.handler]
             with ExitStack() as held:
                 # A group counts only its own jobs against the capacity of a label.
                 for label in sorted(self._capacities.keys() & lease.job.needs) if self._count > 1 else []:
@@ -316,14 +342,16 @@ class Worker:
                     job.check()
                 django_db.close_old_connections()
                 held.callback(django_db.close_old_connections)
+                call = own._prepare(job) if isinstance(own, Task) else partial(own, job)
                 if self._stopping.is_set():  # It could be cut short, which would cost a job its only attempt.
                     raise Interrupted("the worker is stopping")
                 self._engine.start(lease)
                 if lease.stop_reason:  # The engine may have released the job just before its start.
                     raise Interrupted(lease.stop_reason)
-                for around in self._arounds:
-                    held.enter_context(_never_suppressing(around(job)))
-                return self._call(self._handlers[lease.job.handler], job)
+                if lease.job.timeout_ms:
+                    self._timeouts.add(job._time_out, lease.job.timeout_ms / 1000)
+                    held.callback(self._timeouts.remove, job._time_out)
+                return Attempt(job, self._hooks, self._event_loop).run(call)
 
         lease.on_stop = lambda: job._interrupt(lease.stop_reason)
         outcome = Outcome(End.FAIL, error="the error of the handler cannot be shown as text")
@@ -337,43 +365,14 @@ class Worker:
                 self._changed.notify_all()
         return outcome.end == End.ACK
 
-    def _call(self, handler: Handler, job: Job) -> Value:
-        """Runs a handler, and then the clean-ups."""
-        result = None
-        try:
-            result = handler(job)
-        finally:
-            if not inspect.isawaitable(result):
-                self._clean_up(job)
-        if inspect.isawaitable(result):
-            return job._await(result, self._event_loop(), self._async_scope(job))
-        return result
-
-    def _clean_up(self, job: Job) -> None:
-        for cleanup in self._cleanups:
-            with _logged_cleanup(job):
-                pending = cleanup()
-                if inspect.isawaitable(pending):
-                    asyncio.run_coroutine_threadsafe(_awaited(pending), self._event_loop()).result()
-
-    @asynccontextmanager
-    async def _async_scope(self, job: Job) -> AsyncIterator[None]:
-        async with django_db.own_thread():
-            try:
-                yield
-            finally:
-                for cleanup in self._cleanups:
-                    with _logged_cleanup(job):
-                        pending = cleanup()
-                        if inspect.isawaitable(pending):
-                            await pending
-
-    def _event_loop(self) -> asyncio.AbstractEventLoop:
+    def _event_loop(self) -> tuple[asyncio.AbstractEventLoop, CallThreads]:
         with self._changed:
             if not self._loop:
-                self._loop = asyncio.new_event_loop()
-                self._loop.set_default_executor(CallThreads(thread_name_prefix="raftdeck"))
-                threading.Thread(target=self._run_loop, args=(self._loop,), name="raftdeck", daemon=True).start()
+                loop = asyncio.new_event_loop()
+                threads = CallThreads(max(self._concurrency, CALL_THREADS_MIN), thread_name_prefix="raftdeck")
+                loop.set_default_executor(threads)
+                threading.Thread(target=self._run_loop, args=(loop,), name="raftdeck", daemon=True).start()
+                self._loop = loop, threads
             return self._loop
 
     def _run_loop(self, loop: asyncio.AbstractEventLoop) -> None:
@@ -397,6 +396,12 @@ class Worker:
             level = logging.ERROR if len(stuck) == self._concurrency else logging.WARNING
             logger.log(level, text, job.id, job._reason or "the event loop is blocked", len(stuck), self._concurrency)
         self._stuck = stuck
+        # The job keeps its key until its handler has ended, so this cannot wait for a moment without other jobs.
+        if self._owns_process and not self._is_retiring and any(job._timeout_error for job in stuck):
+            logger.error("this process takes no more jobs, and exits once its other jobs have ended")
+            self._is_retiring = True
+            if self._on_retiring:
+                self._on_retiring()
         with self._changed:
             # Only a new process frees these slots. Wait until replacing this one interrupts no other job.
             if self._stops_if_stuck and stuck and stuck == self._running:
@@ -411,11 +416,15 @@ class Worker:
     def _drain(self) -> None:
         """Stops the claims, and waits for the running jobs until the grace is over."""
         deadline = clock.monotonic() + self._grace
+        is_asked_to_stop = not self._is_retiring
         self._stopping.set()
         self._engine.stop_claims()
         with self._changed:
             # The handler of a signal must take no lock, so it cannot notify.
             while self._running - self._stuck and not self._is_hurried:
+                if not is_asked_to_stop:  # The other jobs must not pay for the one that is stuck.
+                    is_asked_to_stop = not self._stops.empty()
+                    deadline = clock.monotonic() + max(self._grace, LOOK_EVERY)
                 if (left := deadline - clock.monotonic()) <= 0:
                     break
                 self._changed.wait(min(left, LOOK_EVERY))
@@ -428,37 +437,18 @@ class Worker:
             self._changed.wait_for(lambda: self._is_hurried or not self._running - self._stuck, CLEANUP_TIMEOUT)
 
 
-@contextmanager
-def _logged_cleanup(job: Job) -> Iterator[None]:
-    """The handler has done its work, so a failed clean-up must not make the job run again."""
-    try:
-        yield
-    except Exception:
-        logger.exception("a clean-up after job %d failed", job.id)
+def checked_concurrency(concurrency: int) -> int:
+    if not 1 <= concurrency <= LEASES_MAX:
+        raise ValueError(f"expected a concurrency from 1 to {LEASES_MAX}, got {concurrency}")
+    return concurrency
 
 
-@contextmanager
-def _never_suppressing(manager: AbstractContextManager[object]) -> Iterator[None]:
-    """A hook that only logs an error would otherwise complete a job whose work is not done."""
-    raised = None
-    with manager:
-        try:
-            yield
-        except BaseException as error:
-            raised = error
-            raise
-    if raised is not None:
-        raise raised
-
-
-def _check_hook(method: str, hook: Callable[[], object]) -> None:
-    """Calling a function with `yield` runs none of its code."""
-    if not callable(hook) or inspect.isgeneratorfunction(inspect.unwrap(hook)) or _is_async_generator(hook):
-        raise TypeError(f"expected a function without yield for {method}, got {hook!r:.80}")
-
-
-def _is_async_generator(function: Callable[..., object]) -> bool:
-    return inspect.isasyncgenfunction(inspect.unwrap(function))
+def _exit_process(reason: str) -> None:
+    """Python waits for the threads of a pool before it exits, and the handler may be stuck in one."""
+    last_resort = threading.Timer(EXIT_TIMEOUT, os._exit, [1])
+    last_resort.daemon = True
+    last_resort.start()
+    raise SystemExit(reason)
 
 
 async def _called(hook: Callable[[], object]) -> None:
@@ -480,7 +470,3 @@ async def _called(hook: Callable[[], object]) -> None:
             await pending
     except SystemExit as error:  # It would bypass the future that our caller waits for.
         raise RuntimeError(f"a hook has exited: {error}") from error
-
-
-async def _awaited(pending: Awaitable[object]) -> None:
-    await pending
