@@ -180,10 +180,10 @@ def test_a_cancellation_at_the_last_moment_reaches_the_dependents(client, handle
     client.cancel(parent)
     (tmp_path / "go").touch()
     assert client.wait(parent, TIMEOUT).result == b"done"
-    assert {client.wait(child, TIMEOUT).state for child in children} == {wire.JOB_STATE_CANCELLED}
+    assert {client.wait(child, TIMEOUT).state for child in children} == {"cancelled"}
 
     client.retry(parent, dependents=True)
-    assert {client.wait(child, TIMEOUT).state for child in children} == {wire.JOB_STATE_COMPLETED}
+    assert {client.wait(child, TIMEOUT).state for child in children} == {"completed"}
 
 
 @pytest.mark.parametrize("kind", KINDS)

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
-from local_cluster import TIMEOUT, until
+from local_cluster import TIMEOUT, Cluster, until
 from raftdeck import Client, Refused, Worker, wire
 from raftdeck.testing import TemporaryNode, _running
 
@@ -48,16 +48,11 @@ class Site:
 def site(request, tmp_path_factory):
     folder = tmp_path_factory.mktemp("site")
     (folder / "handlers.toml").write_text('[handlers.resize]\ncommand = ["true"]\n')
-    program = [Path(os.environ["RAFTDECK_BIN"], "raftdeck"), "--dir", folder / "cluster"]
-    up = ["up", "--bg", "--nodes", "1", "--groups", str(request.param), "--handlers", folder / "handlers.toml"]
-    subprocess.run([*program, *up], check=True, capture_output=True, timeout=TIMEOUT)
-    try:
-        lines = (folder / "cluster" / "cluster.toml").read_text().splitlines()
-        addresses = {name: value.strip('"') for name, _, value in (line.partition(" = ") for line in lines)}
-        with Client(addresses["api"]) as client:
-            yield Site(client, addresses["api"], addresses["http"])
-    finally:
-        subprocess.run([*program, "down"], check=True, capture_output=True, timeout=TIMEOUT)
+    with Cluster(folder / "cluster") as cluster:
+        options = ["--groups", str(request.param), "--http-port", str(cluster.ports.http)]
+        cluster.up("--nodes", "1", "--handlers", folder / "handlers.toml", *options)
+        with Client(cluster.addresses()) as client:
+            yield Site(client, cluster.addresses(), f"127.0.0.1:{cluster.ports.http}")
 
 
 def options_of(job):

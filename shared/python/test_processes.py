@@ -179,7 +179,7 @@ def test_a_job_that_kills_its_worker_takes_no_other_with_it(client, name, spawn)
     for _ in range(2):
         assert spawn(name, "crash").wait(TIMEOUT) == 1
     spawn(name, "crash")
-    assert {client.wait(job.id, TIMEOUT).state for job in others} == {wire.JOB_STATE_COMPLETED}
+    assert {client.wait(job.id, TIMEOUT).state for job in others} == {"completed"}
     assert client.wait(guilty.id, TIMEOUT).state == wire.JOB_STATE_DISCARDED
 
 
@@ -192,7 +192,7 @@ def test_a_job_that_has_killed_twice_spares_those_with_one_attempt(client, name,
     others = client.submit_bulk(name, ["", ""], max_attempts=1, **options)
     assert spawn(name, "crash").wait(TIMEOUT) == 1
     spawn(name, "crash")
-    assert {client.wait(job.id, TIMEOUT).state for job in others} == {wire.JOB_STATE_COMPLETED}
+    assert {client.wait(job.id, TIMEOUT).state for job in others} == {"completed"}
 
 
 def test_a_job_completes_without_waiting_for_a_thread_that_it_has_left(name, spawn, run_job):
