@@ -339,7 +339,10 @@ impl Progress {
 
     /// Records an acknowledgement up to `index`. Returns whether this switched the follower to replicating.
     pub(crate) fn acknowledged(&mut self, index: Index) -> bool {
-        self.wanted_snapshot = None;
+        // A snapshot that the follower asked for may have replaced later entries, or it may have lost those before.
+        if self.wanted_snapshot.take().is_some() && self.damaged {
+            self.matched = index;
+        }
         self.matched = self.matched.max(index);
         self.next = self.next.max(self.matched.next());
         match &mut self.mode {
@@ -351,6 +354,10 @@ impl Progress {
             Mode::Replicating { window, bytes } => {
                 while let Some(done) = window.pop_front_if(|batch| batch.last <= index) {
                     *bytes -= done.bytes;
+                    // On a narrow link, a batch waits behind the earlier ones. That is no sign that it was lost.
+                    if let (Some(next), Some(now)) = (window.front_mut(), self.last_contact_at) {
+                        next.sent_at = next.sent_at.max(now);
+                    }
                 }
                 false
             }
@@ -402,7 +409,7 @@ impl Progress {
         is_overdue
     }
 
-    /// Returns when the oldest batch in flight was sent.
+    /// Returns when the oldest batch in flight was sent or, if that is later, when the one before it was acknowledged.
     pub(crate) fn unanswered_since(&self) -> Option<u64> {
         match &self.mode {
             Mode::Probing { sent_at } | Mode::Snapshot { sent_at, .. } => *sent_at,

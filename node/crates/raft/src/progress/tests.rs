@@ -130,3 +130,27 @@ fn a_rejection_always_moves_the_probe_back() {
     assert!(p.rejected(Index(9), Index(9)), "a hint that would not move the probe is ignored");
     assert_eq!(p.next(), Index(9));
 }
+
+#[test]
+fn a_damaged_follower_gets_the_entries_after_the_snapshot_that_it_asked_for() {
+    let mut p = Progress::new(Index(902), 0);
+    p.acknowledged(Index(902));
+    p.wants_snapshot(Index(0));
+    p.offered_snapshot(1);
+    p.set_damaged(true);
+    p.acknowledged(Index(895));
+    assert_eq!((p.matched(), p.next()), (Index(895), Index(896)));
+    assert!(p.may_send(Index(902), LIMIT));
+}
+
+#[test]
+fn a_batch_that_waits_behind_others_on_a_narrow_link_is_not_overdue() {
+    let mut p = Progress::new(Index(5), 0);
+    p.acknowledged(Index(5));
+    p.sent(Index(6), 10, 0);
+    p.sent(Index(7), 10, 0);
+    p.record_contact(StorageId(1), Index(7), 8);
+    p.acknowledged(Index(6));
+    assert!(!p.is_overdue(17, 10));
+    assert!(p.is_overdue(18, 10));
+}
