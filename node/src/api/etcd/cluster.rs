@@ -14,6 +14,7 @@ use super::{
     errors::{refused, stopped, timed_out},
     reader, snapshot,
     store::Store,
+    streams::StreamEnd,
 };
 use crate::{
     access::{CHANGE_ALARM, Caller},
@@ -121,7 +122,8 @@ impl Maintenance for Store {
     async fn snapshot(&self, request: Request<pb::SnapshotRequest>) -> Result<Response<snapshot::Chunks>, Status> {
         let store = self.enter_as_root(&request).await?;
         let record = store.record(&Caller::from_request(&request), "Snapshot", Vec::new(), Vec::new());
-        record.run_audited(&self.context, snapshot::export(&store)).await.map(Response::new)
+        let chunks = record.run_audited(&self.context, snapshot::export(&store)).await?;
+        Ok(Response::new(StreamEnd::of(&store, &request).wrap(chunks)))
     }
 
     async fn status(&self, request: Request<pb::StatusRequest>) -> Result<Response<pb::StatusResponse>, Status> {

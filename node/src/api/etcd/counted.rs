@@ -14,17 +14,30 @@ use tonic::{Code, Status, service::Routes};
 use super::{bulky, errors::to_grpc_go_error};
 use crate::context::GroupContext;
 
-/// A call whose response has started. It is counted as handled when this is dropped.
+/// A call in progress. It is counted as handled when this is dropped, also if its client has abandoned it.
 struct CallGuard {
     context: Arc<GroupContext>,
     path: String,
     code: Code,
     began: Instant,
+    is_start_counted: bool,
+}
+
+impl CallGuard {
+    fn count_start(&mut self) {
+        if !std::mem::replace(&mut self.is_start_counted, true) {
+            self.context.observer.counts.calls.began(&self.path);
+        }
+    }
 }
 
 impl Drop for CallGuard {
     fn drop(&mut self) {
-        self.context.observer.counts.calls.ended(&self.path, self.code, self.began.elapsed());
+        // Do not count unknown paths, since clients could otherwise create arbitrary labels. They fail without a wait.
+        if self.code != Code::Unimplemented {
+            self.count_start();
+            self.context.observer.counts.calls.ended(&self.path, self.code, self.began.elapsed());
+        }
     }
 }
 
@@ -35,6 +48,7 @@ pub(super) fn layer(routes: Routes, context: Arc<GroupContext>) -> Routes {
         let path = request.uri().path().to_owned();
         let began = Instant::now();
         async move {
+            let mut guard = CallGuard { context, path, code: Code::Cancelled, began, is_start_counted: false };
             // Encode large responses on another thread. A separate layer for that would clone the service once more.
             let response = bulky::offload(next.run(request).await);
             // A call that fails at once has its status in the headers. Otherwise, the status follows in the trailers.
@@ -43,22 +57,12 @@ pub(super) fn layer(routes: Routes, context: Arc<GroupContext>) -> Routes {
                 Some(status) => (Some(status.code()), status.into_http()),
                 None => (early_status.map(|status| status.code()), response),
             };
-            // Do not count unknown paths, since clients could otherwise create arbitrary labels.
-            if code == Some(Code::Unimplemented) {
-                return response;
-            }
-            context.observer.counts.calls.began(&path);
             // A stream stays open after its headers. It counts as cancelled unless its trailers give another code.
-            let is_open = code.is_none() && calls::kind(&path) != calls::UNARY;
-            let mut guard = CallGuard {
-                context,
-                path,
-                code: if is_open { Code::Cancelled } else { code.unwrap_or(Code::Ok) },
-                began,
-            };
-            if !is_open {
+            if code.is_some() || calls::kind(&guard.path) == calls::UNARY {
+                guard.code = code.unwrap_or(Code::Ok);
                 return response;
             }
+            guard.count_start();
             response.map(|body| {
                 Body::new(body.map_frame(move |frame| {
                     let guard = &mut guard; // Make the closure capture the whole struct, not just one field.

@@ -1,9 +1,6 @@
 //! etcd's Election service, for leader election among clients.
 
-use futures_util::{
-    StreamExt as _,
-    stream::{self, BoxStream},
-};
+use futures_util::stream::{self, BoxStream};
 use raftdeck_keys::{Action, Delete, LeaseId, Put, Span, Txn};
 use raftdeck_shared::etcd::v3electionpb::{self as pb, election_server::Election};
 use tonic::{Code, Request, Response, Status};
@@ -12,6 +9,7 @@ use super::{
     convert::key_value,
     lock_queue::{QueueEntry, key_still_exists, queue_span},
     store::Store,
+    streams::StreamEnd,
 };
 
 fn require_key(leader: Option<pb::LeaderKey>) -> Result<pb::LeaderKey, Status> {
@@ -53,6 +51,7 @@ impl Election for Store {
 
     async fn observe(&self, request: Request<pb::LeaderRequest>) -> Result<Response<Self::ObserveStream>, Status> {
         let store = self.enter(&request).await?;
+        let end = StreamEnd::of(&store, &request);
         let name = request.into_inner().name;
         // The stream state is the revision of the last leader key sent, and the revision we have read up to.
         let leaders = stream::try_unfold((0, 0), move |(sent_revision, read_revision)| {
@@ -84,7 +83,7 @@ impl Election for Store {
                 }
             }
         });
-        Ok(Response::new(leaders.boxed()))
+        Ok(Response::new(end.wrap(leaders)))
     }
 
     async fn resign(&self, request: Request<pb::ResignRequest>) -> Result<Response<pb::ResignResponse>, Status> {

@@ -10,7 +10,7 @@ use raftdeck_shared::etcd::etcdserverpb::{self as pb, lease_server::Lease};
 use raftdeck_types::Millis;
 use tonic::{Code, Request, Response, Status, Streaming};
 
-use super::{bulky::respond, convert::unexpected, store::Store};
+use super::{bulky::respond, convert::unexpected, store::Store, streams::StreamEnd};
 
 /// Maximum number of renewals per batch. A stream can have up to `BATCHES_MAX` batches in flight.
 const RENEWALS_MAX: usize = 1024;
@@ -96,9 +96,10 @@ impl Lease for Store {
         request: Request<Streaming<pb::LeaseKeepAliveRequest>>,
     ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
         let store = self.enter(&request).await?;
+        let end = StreamEnd::of(&store, &request);
         let chunks = request.into_inner().ready_chunks(RENEWALS_MAX);
         let renewed = chunks.map(move |requests| store.clone().renew_all(requests)).buffered(BATCHES_MAX);
-        Ok(Response::new(renewed.flat_map(stream::iter).boxed()))
+        Ok(Response::new(end.wrap(renewed.flat_map(stream::iter))))
     }
 
     async fn lease_time_to_live(

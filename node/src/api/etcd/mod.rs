@@ -28,6 +28,7 @@ mod shares;
 mod slow_motion;
 mod snapshot;
 mod store;
+mod streams;
 mod summary;
 mod values;
 mod watch;

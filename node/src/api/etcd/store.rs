@@ -31,7 +31,7 @@ use raftdeck_state_machine::{decode, digest, encode};
 use raftdeck_users::audit::Note;
 use tokio::{
     sync::{Mutex, Semaphore},
-    time::{Instant, sleep, timeout},
+    time::{Instant, timeout},
 };
 use tonic::{Code, Request, Status};
 
@@ -61,9 +61,6 @@ const PAUSED_CLOCK_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// How long a call waits for a leader, before either failing or continuing without one.
 const LEADER_WAIT_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// Streams that require a leader end after this long without one.
-const NO_LEADER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The estimated memory per key in a reply under construction. The key's name is shared with the store.
 const REPLY_KEY_BYTES: u64 = 200;
@@ -581,20 +578,6 @@ impl Store {
 
     pub(super) fn has_leader(&self) -> bool {
         self.handle().replica_state().borrow().leader.is_some()
-    }
-
-    /// Waits until there has been no leader for `NO_LEADER_TIMEOUT`.
-    pub(super) async fn leader_lost(&self) {
-        let mut leadership = self.handle().leadership();
-        loop {
-            if leadership.wait_for(|leadership| leadership.leader.is_none()).await.is_err() {
-                return; // The node is stopping.
-            }
-            tokio::select! {
-                _ = leadership.wait_for(|leadership| leadership.leader.is_some()) => {}
-                () = sleep(self.context.scaled(NO_LEADER_TIMEOUT)) => return,
-            }
-        }
     }
 }
 

@@ -2,11 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use futures_util::{
-    StreamExt as _,
-    future::BoxFuture,
-    stream::{BoxStream, FuturesUnordered},
-};
+use futures_util::{StreamExt as _, future::BoxFuture, stream::BoxStream};
 use prost::Message as _;
 use raftdeck_keys::{Access, Events, Interest, Keys, Refusal, Span, WatchPoll};
 use raftdeck_shared::{
@@ -23,11 +19,11 @@ use tonic::{Request, Response, Status, Streaming};
 use super::{
     bulky::{INLINE_KEYS_MAX, LargeMessage, Marker, weight},
     convert::event,
-    errors::no_leader,
     errors::reply_too_large,
     feed::Watcher,
     reader::in_turn,
-    store::{Store, needs_leader},
+    store::Store,
+    streams::StreamEnd,
     values,
 };
 use crate::access::{Caller, Permit, Resource};
@@ -79,7 +75,7 @@ impl watch_server::Watch for Store {
         request: Request<Streaming<pb::WatchRequest>>,
     ) -> Result<Response<Self::WatchStream>, Status> {
         let store = self.enter(&request).await?;
-        let needs_leader = needs_leader(&request);
+        let end = StreamEnd::of(&store, &request);
         let (responses, outgoing) = mpsc::channel(RESPONSES_MAX);
         let bulky = LargeMessage::default();
         let stream = Stream {
@@ -92,8 +88,8 @@ impl watch_server::Watch for Store {
             responses,
             is_progress_requested: false,
         };
-        task::spawn(stream.run(request.into_inner(), needs_leader));
-        let mut response = Response::new(ReceiverStream::new(outgoing).map(|(response, _)| response).boxed());
+        task::spawn(stream.run(request.into_inner()));
+        let mut response = Response::new(end.wrap(ReceiverStream::new(outgoing).map(|(response, _)| response)));
         response.extensions_mut().insert(bulky);
         Ok(response)
     }
@@ -101,7 +97,7 @@ impl watch_server::Watch for Store {
 
 impl Stream {
     /// Serves the client until it disconnects. A client that has closed its request stream still receives events.
-    fn run(mut self, requests: Streaming<pb::WatchRequest>, needs_leader: bool) -> BoxFuture<'static, ()> {
+    fn run(mut self, requests: Streaming<pb::WatchRequest>) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let store = self.store.clone();
             let mut requests = requests.ready_chunks(REQUESTS_MAX);
@@ -111,14 +107,6 @@ impl Stream {
             let mut is_open = true;
             let mut progress_timer = interval_at(Instant::now() + progress_every, progress_every);
             progress_timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
-            let cannot_serve = async {
-                tokio::select! {
-                    () = store.leader_lost(), if needs_leader => no_leader(),
-                    status = store.moved_away() => status,
-                }
-            };
-            // `FuturesUnordered` only polls the future when it is woken, instead of on every loop iteration.
-            let mut cannot_serve = FuturesUnordered::from_iter([cannot_serve]);
             loop {
                 let served = tokio::select! {
                     request = requests.next(), if is_open => match request {
@@ -130,10 +118,6 @@ impl Stream {
                     },
                     () = wake.notified() => self.send_all().await,
                     _ = progress_timer.tick() => self.notify_quiet_watches().await,
-                    Some(status) = cannot_serve.next() => {
-                        let _ = responses.send((Err(status), None)).await; // Fails if the client has gone.
-                        return;
-                    }
                     () = responses.closed() => return,
                 };
                 if served.is_err() {
