@@ -302,3 +302,13 @@ def test_a_decimal_never_passes_through_a_float(kind, text, amount_of):
     for number in ("99999999999999.99", "1234.123456789012345678", "19.90"):
         value = Codec(kind, "the value").decode(text.replace("N", number).encode())
         assert str(amount_of(value)) == number
+
+
+def test_a_model_as_a_result_keeps_the_zones_of_its_times():
+    class Meeting(BaseModel, extra="forbid"):
+        at: datetime
+
+    codec = Codec(Meeting, "the result", is_result=True)
+    meeting = Meeting(at=datetime(2030, 3, 30, 9, tzinfo=ZoneInfo("Europe/Berlin")))
+    assert codec.decode(codec.encode(meeting)).at.tzinfo == meeting.at.tzinfo
+    assert codec.encode(Meeting(at=meeting.at.astimezone(timezone.utc))) == b'{"at":"2030-03-30T08:00:00Z"}'

@@ -19,7 +19,7 @@ from pydantic_core import SchemaSerializer, SchemaValidator, to_json
 
 from .decimals import has_decimal, parse_exactly, with_exact_decimals
 from .json_forms import adjusted, decides_on_unknown_fields, has_classes, unset_fields
-from .zones import Zones, with_zones, zone_name, zones_in
+from .zones import ZONES, Zones, with_zones, zone_name, zones_in
 
 CONFIG: Any = {"ser_json_bytes": "base64", "val_json_bytes": "base64", "ser_json_inf_nan": "strings"}
 
@@ -72,6 +72,9 @@ class Codec:
         return text
 
     def decode(self, text: bytes) -> Any:
+        if self._has_classes and ZONES.encode() in text and isinstance(data := parse_exactly(text), dict):
+            zones = data.pop(ZONES, None)
+            return self.decode_parsed(data, zones)
         return self.decode_parsed(parse_exactly(text)) if self._with_decimals else self._decode(text)
 
     def decode_parsed(self, data: object, zones: Zones | None = None) -> Any:
@@ -93,6 +96,13 @@ class Codec:
             arriving = self._read(text)
             if self._is_same(arriving, value):
                 return text
+            is_object = isinstance(value, BaseModel) or dataclasses.is_dataclass(value)
+            if (
+                is_object
+                and text.startswith(b"{")
+                and self._is_same(with_zones(arriving, zones := zones_in(value)), value)
+            ):
+                return b'%s,"%s":%s}' % (text[:-1], ZONES.encode(), to_json(zones))
             is_used_up = self._write(value) != text  # The value has an iterator.
             if is_used_up or _plain_json(arriving) == _plain_json(value):
                 return self._whole(text)

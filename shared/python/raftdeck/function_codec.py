@@ -7,13 +7,10 @@ from types import GenericAlias, SimpleNamespace
 from typing import Any, get_type_hints
 
 from .codec import Codec
-from .zones import Zones
+from .zones import ZONES, Zones
 
 # The field that says how many arguments were passed by position. Only a decorator can tell the difference.
 POSITIONAL = "$positional"
-
-# The field with the time zones that the JSON forms of the arguments lack, by argument.
-ZONES = "$zones"
 
 
 class FunctionCodec:

@@ -1,4 +1,4 @@
-"""Keeps the time zones of an argument's times where its JSON form has only their offsets, as in a pydantic model."""
+"""Keeps the time zones of a value's times where its JSON form has only their offsets, as in a pydantic model."""
 
 import dataclasses
 from collections.abc import Callable
@@ -10,6 +10,9 @@ from pydantic import BaseModel
 
 # The name of a zone, by the time in ISO 8601.
 Zones = dict[str, str]
+
+# The field with the zones that a JSON form lacks. A payload has them by argument.
+ZONES = "$zones"
 
 
 def zone_name(moment: datetime) -> str | None:
