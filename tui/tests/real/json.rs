@@ -137,7 +137,7 @@ async fn the_documented_fields_are_those_that_are_printed() {
         RegisterRequest { worker: "w".into(), handlers: vec!["h".into()], tasks: vec![task], ..Default::default() };
     cluster.client(None).call(worker, super::TIMEOUT).await.unwrap();
     for line in
-        ["workers", "tasks", "forget h default", "quiet w", "submit h", "suspend 5", "unsuspend 5", "terminate 5"]
+        ["workers", "tasks", "forget h default --yes", "quiet w", "submit h", "suspend 5", "unsuspend 5", "terminate 5"]
     {
         run(line);
     }

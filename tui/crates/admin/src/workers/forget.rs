@@ -1,13 +1,16 @@
 //! `forget`: deletes the declaration of a task.
 
 use clap::Args;
+use futures_util::future::try_join;
 use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_shared::{
     plain::shown,
-    wire::{ForgetTaskRequest, Task},
+    wire::{ForgetTaskRequest, Task, WorkersReply},
 };
+use raftdeck_text::now_ms;
 use serde::Serialize;
 
+use super::list::Worker;
 use crate::{
     command::{
         Change, Context, ForRows, Preview, SelectedRows, Statuses,
@@ -38,17 +41,17 @@ impl Change for Forget {
     const IMPACT: Impact = Impact::Changes(ActionKind::Request);
     const STATUSES: Statuses = Statuses::Unused;
 
-    type Facts = Option<Vec<Task>>;
+    type Facts = Option<(Vec<Task>, WorkersReply)>;
     type Plan = ForgetTaskRequest;
 
     async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
         let client = context.target()?.interactive_client()?;
-        context.for_preview(client.tasks(CALL_TIMEOUT)).await
+        context.for_preview(try_join(client.tasks(CALL_TIMEOUT), client.workers(CALL_TIMEOUT))).await
     }
 
     fn plan(&self, _: &Snapshot, declared: &Self::Facts) -> Result<(ForgetTaskRequest, Preview), Failure> {
         let request = ForgetTaskRequest { handler: self.task.clone(), queue: self.queue.clone(), session: None };
-        let Some(declared) = declared else { return Ok((request, Preview::default())) };
+        let Some((declared, registered)) = declared else { return Ok((request, Preview::default())) };
         let is_meant =
             |task: &&Task| task.job.as_ref().is_some_and(|job| job.handler == self.task && job.queue == self.queue);
         let task = declared.iter().find(is_meant).ok_or_else(|| self.not_declared())?;
@@ -57,7 +60,14 @@ impl Change for Forget {
             format!("{} has declared it", task.worker),
             "new jobs no longer get its queue and options",
         );
-        preview.note = "Its jobs stay. A worker that still has the task declares it again.".into();
+        let mut workers = registered.workers.iter().map(|worker| Worker::of(worker.clone(), now_ms()));
+        if workers.any(|worker| worker.name == task.worker && worker.is_running()) {
+            preview.warnings.push(format!(
+                "{} still runs the task; until it declares it again, submits miss its queue and options",
+                shown(&task.worker)
+            ));
+        }
+        preview.note = "Its jobs and schedules stay in that queue.".into();
         Ok((request, preview))
     }
 

@@ -102,6 +102,11 @@ impl Worker {
         Worker { name, state, running, labels, handlers, seen_at_ms, lost, is_quiet: quiet }
     }
 
+    /// Returns whether the worker is neither stopping nor lost.
+    pub(super) fn is_running(&self) -> bool {
+        matches!(self.state, "active" | "quiet")
+    }
+
     pub fn row(&self) -> Row {
         let tone = match self.state {
             "active" => Tone::Good,
