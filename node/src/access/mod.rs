@@ -16,7 +16,6 @@ mod presented;
 mod principal;
 mod quota;
 mod refusals;
-mod socket_owner;
 mod stream;
 #[cfg(test)]
 mod tests;

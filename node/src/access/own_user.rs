@@ -7,7 +7,7 @@ use raftdeck_shared::cluster::ClusterFile;
 use rustix::process::geteuid;
 use tonic::Status;
 
-use super::{refusals::Refusals, socket_owner};
+use super::refusals::Refusals;
 
 const REMEDY: &str = "use TLS (`raftdeck up --tls`, or [tls]), or set allow_plaintext = true in the cluster file";
 
@@ -48,19 +48,15 @@ pub(crate) fn is_checked(cluster: &ClusterFile) -> bool {
 
 /// Checks that the kernel answers for the node's own `listener`. Otherwise the node would refuse everybody.
 pub(crate) fn check_kernel(listener: SocketAddr) -> io::Result<()> {
-    let nobody = SocketAddr::new(listener.ip(), 0);
-    let why = match socket_owner::find(listener, nobody) {
-        Ok(Some(_)) => return Ok(()),
-        Ok(None) => "it lacks CONFIG_INET_DIAG".to_owned(),
-        Err(error) => format!("{error}; allow AF_NETLINK"),
-    };
-    Err(io::Error::other(format!("the kernel does not tell which user connects ({why}); otherwise {REMEDY}")))
+    raftdeck_socket_owner::check(listener).map_err(|why| {
+        io::Error::other(format!("the kernel does not tell which user connects ({why}); otherwise {REMEDY}"))
+    })
 }
 
 /// Returns why the caller at `remote` is refused, if it is.
 pub(super) fn refusal(local: SocketAddr, remote: SocketAddr) -> Option<String> {
     let own = geteuid().as_raw();
-    let caller = match socket_owner::find(remote, local) {
+    let caller = match raftdeck_socket_owner::find(remote, local) {
         Ok(Some(user)) if user == own || user == ROOT => return None,
         Ok(Some(user)) => format!("uid {user}"),
         Ok(None) => "a caller that is gone, or on another machine".to_owned(),

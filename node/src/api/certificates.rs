@@ -61,9 +61,10 @@ async fn report_batch(context: &GroupContext, tls: &Tls, client: &Client) -> Res
     for (name, certificate) in &batch {
         let users = context.handle.users();
         let recorded = users.certificates();
+        let certificate = recorded.as_granted(name, *certificate);
         // Drop names that do not fit. The certificate list shows that it is full.
-        if recorded.would_add(name, *certificate, now) && recorded.check_capacity(name, certificate.kind, now).is_ok() {
-            missing.push(to_wire(name, *certificate));
+        if recorded.would_add(name, certificate, now) && recorded.check_capacity(name, certificate.kind, now).is_ok() {
+            missing.push(to_wire(name, certificate));
         }
     }
     client.record_certificates(&missing, context.scaled(call::WRITE_TIMEOUT)).await?;
@@ -86,7 +87,7 @@ pub(super) async fn record(context: &GroupContext, reported: &[wire::ClientCerti
     let now = wall_ms();
     let mut proposals = Vec::new();
     for one in reported {
-        let certificate = from_wire(one)?;
+        let certificate = context.handle.users().certificates().as_granted(&one.name, from_wire(one)?);
         if context.handle.users().certificates().would_add(&one.name, certificate, now) {
             let op = Op { user: one.name.as_str().into(), change: Change::RecordCertificate(certificate) };
             proposals.push(propose(context, op));
@@ -106,6 +107,9 @@ async fn propose(context: &GroupContext, op: Op) -> Result<u64, Status> {
 pub(super) fn list(context: &GroupContext, tls: &Tls) -> Vec<wire::ClientCertificate> {
     let now = wall_ms();
     let mut all = tls.presented.pending();
+    for (name, certificate) in &mut all {
+        *certificate = context.handle.users().certificates().as_granted(name, *certificate);
+    }
     for (name, certificate) in context.handle.users().certificates().unexpired(now) {
         all.push((name.as_str().into(), certificate));
     }

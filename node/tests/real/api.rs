@@ -7,7 +7,7 @@ use std::{net::SocketAddr, time::Duration};
 
 use raftdeck_node::process::node::{self, NodeError, Options};
 use raftdeck_shared::{
-    client::{API_MESSAGE_BYTES_MAX, Channel, Client, ClientError, channel},
+    client::{Channel, Client, ClientError, channel},
     cluster::{ClusterFile, ExecutorSettings, Timing},
     ids::{JobId, LeaseToken},
     wire::{self, JobState, ObserveEvent, admin_client::AdminClient, fault_spec, observe_event::Event},
@@ -325,34 +325,15 @@ async fn the_number_of_observers_is_limited() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_range_of_the_log_comes_in_replies_of_bounded_size() {
+async fn a_range_of_the_log_has_the_sizes_of_payloads_but_not_their_bytes() {
+    use prost::Message as _;
     let node = Node::start(0).await;
-    let client = node.client();
-    let mut admin = node.admin().max_decoding_message_size(API_MESSAGE_BYTES_MAX);
-    // A bulk is one entry. This one exceeds the limit of a reply, so it comes alone.
+    let mut admin = node.admin();
     let large = wire::NewJob { payload: raftdeck_test_support::noise(1 << 20).into(), ..job("echo", "") };
-    let bulk = client.submit_bulk(vec![large.clone(); 4], TIMEOUT).await.unwrap()[0].index;
-    for _ in 0..3 {
-        client.submit(large.clone(), TIMEOUT).await.unwrap();
-    }
-    let mut rows = Vec::new();
-    let (mut from, mut sizes) = (bulk, Vec::new());
-    loop {
-        let request = wire::LogRangeRequest { from, limit: 1000, with_payload: true };
-        let reply = admin.log_range(request).await.unwrap().into_inner();
-        let Some(last) = reply.rows.last() else { break };
-        from = last.index + 1;
-        let bytes: u64 = reply.rows.iter().map(|row| row.payload.len() as u64).sum();
-        assert!(bytes <= 2 << 20 || reply.rows.len() == 1, "{bytes} bytes in {} rows", reply.rows.len());
-        sizes.push(bytes);
-        rows.extend(reply.rows);
-    }
-    assert!(sizes[0] > 4 << 20 && sizes.len() >= 4, "{sizes:?}");
-    assert!(rows.windows(2).all(|pair| pair[1].index == pair[0].index + 1), "an index is missing");
-    assert!(rows.iter().all(|row| row.payload.len() as u64 == row.payload_bytes));
-    // Without payloads, only the number of rows is limited.
-    let request = wire::LogRangeRequest { from: bulk, limit: 1000, with_payload: false };
-    assert!(admin.log_range(request).await.unwrap().into_inner().rows.len() >= rows.len());
+    let from = node.client().submit_bulk(vec![large; 4], TIMEOUT).await.unwrap()[0].index;
+    let reply =
+        admin.log_range(wire::LogRangeRequest { from, limit: 1000, with_payload: true }).await.unwrap().into_inner();
+    assert!(reply.rows[0].payload_bytes > 4 << 20 && reply.encoded_len() < 10_000, "{reply:?}");
     let beyond = wire::LogRangeRequest { from: u64::MAX, limit: 1000, with_payload: true };
     assert!(admin.log_range(beyond).await.unwrap().into_inner().rows.is_empty());
     node.stop().await;

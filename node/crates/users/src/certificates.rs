@@ -1,13 +1,16 @@
 //! An inventory of the client certificates that have been issued or presented, by holder name.
 //!
 //! Invariants:
-//! - The inventory does not affect access, so a certificate works before it is recorded, and without a quorum.
+//! - A certificate works before it is recorded, and without a quorum. The inventory affects access in one way: an
+//!   application that it lists with all keys keeps them. No application is added to it with all keys.
 //! - Recording a certificate never hides a valid one with another name or role, and never shortens a recorded lifetime.
 
 use compact_str::CompactString;
 use raftdeck_state_machine::{Table, Tracked};
 use raftdeck_types::{Role, WallTime};
 use serde::{Deserialize, Serialize};
+
+use crate::Grant;
 
 /// Maximum number of names with recorded certificates.
 pub const CERTIFICATE_NAMES_MAX: usize = 10_000;
@@ -82,6 +85,19 @@ pub struct Certificates {
 }
 
 impl Certificates {
+    /// Returns whether a certificate of this name and role may reach all keys.
+    pub(crate) fn allows_all_keys(&self, name: &str, role: Role) -> bool {
+        let has_all_keys =
+            |old: &Certificate| matches!(old.kind, CertificateKind::Client { role: own, .. } if own == role);
+        !Grant::of(role).opens_keys_to_application() || self.table.get(name).into_iter().flatten().any(has_all_keys)
+    }
+
+    /// Returns the record for a certificate, with the keys that it really reaches.
+    pub fn as_granted(&self, name: &str, certificate: Certificate) -> Certificate {
+        let CertificateKind::Client { role, issuer } = certificate.kind else { return certificate };
+        Certificate { kind: CertificateKind::client(role, issuer, self.allows_all_keys(name, role)), ..certificate }
+    }
+
     /// Returns whether recording this certificate would add anything to the inventory.
     pub fn would_add(&self, name: &str, new: Certificate, now: WallTime) -> bool {
         let mut recorded = self.table.get(name).into_iter().flatten();

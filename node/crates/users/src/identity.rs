@@ -54,7 +54,7 @@ impl Users {
         self.verify(name, proof, now)?;
         match (self.grant(name), proof) {
             (Some(grant), _) => Ok(grant),
-            (None, Proof::Certificate(certified)) => Ok(certified.grant()),
+            (None, Proof::Certificate(certified)) => Ok(self.as_granted(name, certified).grant()),
             (None, Proof::Token(_)) => Err(Denial::InvalidToken),
         }
     }
@@ -62,7 +62,8 @@ impl Users {
     /// Returns whether [`Users::authenticate`] would still return this grant.
     pub fn confirms(&self, name: &str, proof: Proof, grant: &Grant, now: WallTime) -> bool {
         let is_same = match (self.get(name), proof) {
-            (None, Proof::Certificate(Certified { role, has_all_keys })) => {
+            (None, Proof::Certificate(certified)) => {
+                let Certified { role, has_all_keys } = self.as_granted(name, certified);
                 grant.is_limited() != has_all_keys && grant.roles.iter().eq([&role])
             }
             _ => self.has_grant(name, grant),
@@ -77,6 +78,11 @@ impl Users {
         if found.as_ref() != Ok(&caller.grant) && own_index < caller.users_index { Err(Denial::Behind) } else { found }
     }
 
+    /// Limits a submitter or worker to Celery's keys, whichever authority has issued its certificate.
+    fn as_granted(&self, name: &str, Certified { role, has_all_keys }: Certified) -> Certified {
+        Certified { role, has_all_keys: has_all_keys && self.certificates().allows_all_keys(name, role) }
+    }
+
     /// Checks that a token is known and unexpired, or that a certificate's user is not disabled or removed.
     /// Either revokes its tokens, so tokens need no such check.
     fn verify(&self, name: &str, proof: Proof, now: WallTime) -> Result<(), Denial> {
@@ -88,5 +94,33 @@ impl Users {
             }
             Proof::Certificate(_) | Proof::Token(_) => Ok(()),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Certificate, CertificateKind};
+
+    #[test]
+    fn an_application_has_all_keys_only_if_it_is_listed_with_them() {
+        let mut users = Users::default();
+        let record =
+            Certificate { kind: CertificateKind::Client { role: Role::Worker, issuer: 1 }, expires_ms: WallTime(9) };
+        let op = crate::Op { user: "old".into(), change: crate::Change::RecordCertificate(record) };
+        users.apply(&op, raftdeck_state_machine::At { index: 1, now: raftdeck_types::LogTime(1) }).unwrap();
+        let is_limited = |name, role, has_all_keys| {
+            let proof = Proof::Certificate(Certified { role, has_all_keys });
+            let grant = users.authenticate(name, proof, WallTime(2)).unwrap();
+            assert!(users.confirms(name, proof, &grant, WallTime(2)));
+            grant.is_limited()
+        };
+        assert!(is_limited("new", Role::Worker, true) && is_limited("new", Role::Submitter, true));
+        assert!(is_limited("old", Role::Submitter, true) && is_limited("old", Role::Worker, false));
+        assert!(!is_limited("old", Role::Worker, true) && !is_limited("new", Role::Operator, true));
+
+        assert_eq!(users.certificates().as_granted("old", record), record);
+        let limited = CertificateKind::CeleryClient { role: Role::Worker, issuer: 1 };
+        assert_eq!(users.certificates().as_granted("new", record).kind, limited);
     }
 }

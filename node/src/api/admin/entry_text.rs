@@ -10,27 +10,11 @@ const NAMED_MAX: usize = 3;
 /// Maximum number of lines in an entry's details.
 const LINES_MAX: usize = 500;
 
-/// How much of an entry a reader is allowed to see.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Visibility {
-    Hidden,
-    /// Only the description. The raw bytes may contain a token hash or a password salt.
-    DescriptionOnly,
-    All,
-}
-
-/// Returns how much of an entry to show, as decided by its most restricted call. `may_see` says whether the reader may
-/// see a key-value operation.
-pub(super) fn visibility(kind: &EntryKind, may_see: impl Fn(&raftdeck_keys::Op) -> bool) -> Visibility {
-    let EntryKind::Command(bytes) = kind else { return Visibility::All };
-    let calls = Command::decode(bytes).into_iter().flat_map(|command| command.calls);
-    let per_call = calls.map(|call| match &call.op {
-        GroupOp::Keys(op) if !may_see(op) => Visibility::Hidden,
-        GroupOp::Keys(op) if op.split().0.name().is_some() => Visibility::DescriptionOnly,
-        GroupOp::Users(_) => Visibility::DescriptionOnly,
-        _ => Visibility::All,
-    });
-    per_call.min().unwrap_or(Visibility::All)
+/// Returns whether an entry has a key-value operation that the reader may not see.
+pub(super) fn is_secret(kind: &EntryKind, may_see: impl Fn(&raftdeck_keys::Op) -> bool) -> bool {
+    let EntryKind::Command(bytes) = kind else { return false };
+    let mut calls = Command::decode(bytes).into_iter().flat_map(|command| command.calls);
+    calls.any(|call| matches!(&call.op, GroupOp::Keys(op) if !may_see(op)))
 }
 
 pub(super) fn summary(kind: &EntryKind) -> String {

@@ -25,7 +25,7 @@ use tonic::{Request, Response, Status};
 
 use self::{
     backup::{Backups, Parts},
-    entry_text::{Visibility, details, summary, visibility},
+    entry_text::{details, is_secret, summary},
     observe::{Events, Readers},
 };
 use super::{
@@ -41,9 +41,6 @@ use crate::{
 };
 
 const LOG_ROWS_MAX: u32 = 1000;
-
-/// Maximum size of the log entries in a reply with payloads. A larger entry is sent alone, and still fits in a message.
-const LOG_BYTES_MAX: usize = 2 << 20;
 
 #[derive(Debug)]
 pub(super) struct AdminService {
@@ -112,33 +109,30 @@ impl Admin for AdminService {
         request: Request<wire::LogRangeRequest>,
     ) -> Result<Response<wire::LogRangeReply>, Status> {
         let caller = Caller::from_request(&request);
-        let wire::LogRangeRequest { from, limit, with_payload } = request.into_inner();
+        let wire::LogRangeRequest { from, limit, .. } = request.into_inner();
         if limit > LOG_ROWS_MAX {
             return Err(Status::invalid_argument(format!(
                 "{limit} log entries were asked for, the limit is {LOG_ROWS_MAX}"
             )));
         }
         let from = Index(from);
-        let bytes_max = if with_payload { LOG_BYTES_MAX } else { usize::MAX };
         let query = self.context.handle.query(move |replica, _| {
             let log = replica.raft().log();
             let first = log.start().index.next();
             let (last, _) = log.last();
-            (first, last, log.batch(from.max(first), limit as usize, bytes_max))
+            (first, last, log.batch(from.max(first), limit as usize, usize::MAX))
         });
         let (first, last, entries) = query.await.map_err(|e| stopping(&e))?;
         let rows = entries
             .into_iter()
             .map(|entry| {
                 // Hide whatever the caller may not see. Details are only included when a single entry is requested.
-                let visibility = visibility(&entry.kind, |op| self.keys.may_read(&caller, |rights| rights.may_see(op)));
-                let is_secret = visibility == Visibility::Hidden;
+                let is_secret = is_secret(&entry.kind, |op| self.keys.may_read(&caller, |rights| rights.may_see(op)));
                 let summary = if is_secret { "operations on keys or their users".into() } else { summary(&entry.kind) };
                 let details = if limit == 1 && !is_secret { details(&entry.kind) } else { Vec::new() };
                 let wire::LogEntry { index, term, kind, payload, membership: _ } = entry_to_wire(entry);
                 let payload_bytes = payload.len() as u64;
-                let payload = if with_payload && visibility == Visibility::All { payload } else { bytes::Bytes::new() };
-                wire::LogRow { index, term, kind, summary, payload_bytes, payload, details }
+                wire::LogRow { index, term, kind, summary, payload_bytes, details, ..wire::LogRow::default() }
             })
             .collect();
         Ok(Response::new(wire::LogRangeReply { first: first.0, last: last.0, rows }))

@@ -14,6 +14,8 @@ pub enum Failure {
     Refused(String),
     /// The arguments are wrong: exit code 2.
     Usage(String),
+    /// A program that the command ran has failed: its exit code.
+    Exited(String, u8),
     /// The output pipe was closed, as in `raftdeck watch | head`. This is not an error: exit code 0.
     ReaderGone,
 }
@@ -21,7 +23,7 @@ pub enum Failure {
 impl Failure {
     pub fn message(&self) -> &str {
         match self {
-            Failure::Refused(message) | Failure::Usage(message) => message,
+            Failure::Refused(message) | Failure::Usage(message) | Failure::Exited(message, _) => message,
             Failure::ReaderGone => "",
         }
     }
@@ -31,6 +33,7 @@ impl Failure {
         let code = match self {
             Failure::Refused(_) => 1,
             Failure::Usage(_) => 2,
+            Failure::Exited(_, code) => *code,
             Failure::ReaderGone => return ExitCode::SUCCESS,
         };
         print_to_stderr(&format!("error: {}", self.message().trim_end()));

@@ -8,7 +8,7 @@ use raftdeck_shared::{
     plain::plain,
     wire::BackupHeader,
 };
-use raftdeck_text::{count, shell_line};
+use raftdeck_text::count;
 
 /// Returns the cluster file stored in a backup. Backups in format 1 have none.
 pub(super) fn from_header(header: &BackupHeader) -> Result<Option<ClusterFile>, String> {
@@ -203,13 +203,19 @@ fn labels(file: &ClusterFile) -> BTreeSet<&String> {
     file.nodes.iter().flat_map(|node| node.labels.keys()).collect()
 }
 
-/// Describes what a handler does. Leaves out the values and the parts of URLs that may be secrets.
+/// Describes what a handler does. Leaves out the arguments, values and parts of URLs that may be secrets.
 fn action(handler: &Handler) -> String {
     let Handler { command, url, secret_file, proxy, user, working_directory, env, headers, .. } = handler;
     let mut text = match url {
         Some(url) => format!("posts to {}", origin_of(url)),
         None if handler.external => "external".to_owned(),
-        None => format!("runs {}", shell_line(command)),
+        None => match command.split_first() {
+            Some((program, [])) => format!("runs {program}"),
+            Some((program, arguments)) => {
+                format!("runs {program} with {} (see the cluster file)", count(arguments.len(), "argument"))
+            }
+            None => "runs nothing".to_owned(),
+        },
     };
     text.extend(user.iter().map(|user| format!(" as {user}")));
     text.extend(working_directory.iter().map(|directory| format!(" in {}", directory.display())));

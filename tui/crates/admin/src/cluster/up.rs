@@ -13,7 +13,7 @@ use clap::Args;
 use futures_util::future::join_all;
 use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_shared::{
-    cluster::{Address, ClusterFile, GroupSettings, Handler, NODES_MAX, NodeEntry, Timing, TlsSettings},
+    cluster::{Address, ClusterFile, GroupSettings, Handler, NODES_MAX, NodeEntry, Timing},
     groups::GROUPS_MAX,
     ids::NodeId,
     wire::EndHoldRequest,
@@ -23,7 +23,6 @@ use serde::Serialize;
 
 use super::{status, tab_args::TabArgs};
 use crate::{
-    certificates,
     command::{ActionKind, Change, Context, Impact, Outcome, Preview, Risk, Roles, Runs, Shown, Statuses, roles},
     connect::{
         ClusterArgs, Target,
@@ -31,7 +30,7 @@ use crate::{
         target::DEFAULT_DIR,
     },
     failure::Failure,
-    launch::{CLUSTER_FILE, ClusterDirectory, Stopped, Terminal, new_file, ports},
+    launch::{CLUSTER_FILE, ClusterDirectory, Stopped, Terminal, needs_tls, new_file, own_tls, ports},
     out::Out,
 };
 
@@ -144,6 +143,7 @@ struct UpReport {
 async fn up(cluster_args: &ClusterArgs, args: &Up, out: &Out) -> Result<Outcome, Failure> {
     let dir = cluster_args.local_dir("up")?;
     let is_new = !ClusterDirectory::exists(&dir);
+    let had_tls = ClusterDirectory::open(&dir).is_ok_and(|directory| directory.file.tls.is_some());
     let directory = if is_new {
         ClusterDirectory::planned(&dir, args.new.file(NODES_DEFAULT, GroupSettings::default())?)?
     } else {
@@ -151,6 +151,9 @@ async fn up(cluster_args: &ClusterArgs, args: &Up, out: &Out) -> Result<Outcome,
     };
     let terminal_name = if args.bg { Some("background".to_owned()) } else { args.place.chosen() };
     let terminal = args.place.find(terminal_name.as_deref(), &directory.file.cluster_id, out)?;
+    if directory.file.tls.is_some() && !args.new.tls && !had_tls {
+        out.note("this system cannot tell which user connects, so the cluster uses TLS to keep other users out")?;
+    }
     if is_new {
         warn_of_few_replicas(&directory.file, out);
     }
@@ -159,6 +162,7 @@ async fn up(cluster_args: &ClusterArgs, args: &Up, out: &Out) -> Result<Outcome,
     } else if is_new {
         ClusterDirectory::create(&dir, &directory.file)?
     } else {
+        directory.make_private()?;
         directory.with_certificates()?
     };
     // Find out which nodes already run. A node that does not answer may still have a live process.
@@ -236,7 +240,7 @@ impl NewCluster {
         if self.slow {
             file.timing = Timing::slow_motion();
         }
-        file.tls = self.tls_settings();
+        file.tls = file.tls.or(self.tls.then(own_tls));
         self.optional_ports().try_for_each(|(optional_port, port)| optional_port.add(&mut file.nodes, port))?;
         if let Some(path) = &self.handlers {
             file.handlers = resolved_handlers(path)?;
@@ -277,10 +281,6 @@ impl NewCluster {
         [(ports::ETCD, self.etcd_port), (ports::HTTP, self.http_port)]
             .into_iter()
             .filter_map(|(optional_port, port)| Some((optional_port, port?)))
-    }
-
-    fn tls_settings(&self) -> Option<TlsSettings> {
-        self.tls.then(|| TlsSettings { certificates: certificates::DIRECTORY.into(), ..TlsSettings::default() })
     }
 }
 
@@ -359,9 +359,11 @@ pub fn existing(dir: &Path, args: &NewCluster, dry_run: bool) -> Result<ClusterD
             None => added.push((optional_port, wanted)),
         }
     }
+    let is_running = file.nodes.iter().any(|node| directory.process(node).is_some());
+    let adds_tls = file.tls.is_none() && (args.tls || (!is_running && !file.allow_plaintext && needs_tls()));
     let missing = if args.enable_faults && !file.enable_faults {
         Some(("fault injection".into(), "--enable-faults".into()))
-    } else if args.tls && file.tls.is_none() {
+    } else if adds_tls {
         Some(("TLS".into(), "--tls".into()))
     } else {
         added.first().map(|(optional_port, _)| {
@@ -369,7 +371,7 @@ pub fn existing(dir: &Path, args: &NewCluster, dry_run: bool) -> Result<ClusterD
         })
     };
     let Some((what, option)) = missing else { return Ok(directory) };
-    if file.nodes.iter().any(|node| directory.process(node).is_some()) {
+    if is_running {
         let advice = format!("run `raftdeck down`, then `raftdeck up {option}`");
         return Err(format!("the nodes run without {what}; {advice}").into());
     }
@@ -377,7 +379,7 @@ pub fn existing(dir: &Path, args: &NewCluster, dry_run: bool) -> Result<ClusterD
     added.iter().try_for_each(|(optional_port, port)| optional_port.add(&mut nodes, *port))?;
     let change = |file: &mut ClusterFile| {
         file.enable_faults |= args.enable_faults;
-        file.tls = file.tls.take().or(args.tls_settings());
+        file.tls = file.tls.take().or(adds_tls.then(own_tls));
         for (node, with_port) in file.nodes.iter_mut().zip(nodes) {
             node.etcd = with_port.etcd;
             node.http = with_port.http;

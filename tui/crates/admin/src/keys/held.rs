@@ -4,7 +4,7 @@
 //! else may have taken over, so we kill the command and all its descendants. We do the same if the key is deleted.
 //! If this process is killed, its [watcher](super::watcher) does it.
 
-use std::{ffi::OsString, time::Duration};
+use std::{ffi::OsString, os::unix::process::ExitStatusExt as _, time::Duration};
 
 use raftdeck_shared::{
     client::{Lock, LockError},
@@ -58,7 +58,11 @@ pub async fn run(target: &Target, spec: &LockSpec<'_>, command: &[OsString]) -> 
                 return Err(format!("{}: {why}", spec.description).into());
             }
         };
-        if status.success() { Ok(()) } else { Err(format!("{} ended with {status}", command[0].display()).into()) }
+        // A shell reports the end by a signal in the same way.
+        match status.code().or(status.signal().map(|signal| 128 + signal)).map_or(Ok(1), u8::try_from).unwrap_or(1) {
+            0 => Ok(()),
+            code => Err(Failure::Exited(format!("{} ended with {status}", command[0].display()), code)),
+        }
     };
     let result = result.await;
     let _ = lock.release().await; // If this fails, the lease expires.

@@ -32,6 +32,7 @@ use raftdeck_cluster::snapshot::node_names::find_node;
 use raftdeck_shared::{
     certificate::Files,
     client::Credentials,
+    cluster::TlsSettings,
     cluster::{ClusterFile, NodeEntry},
     plain::plain,
     system,
@@ -104,7 +105,18 @@ pub fn new_cluster_id() -> String {
 /// Returns a cluster file for new nodes at these addresses: n1, n2, ..
 pub fn new_file(addresses: Vec<Pair>) -> ClusterFile {
     let nodes = addresses.into_iter().zip(1..).map(|((api, peer), id)| NodeEntry::new(id, api, peer));
-    ClusterFile { cluster_id: new_cluster_id(), nodes: nodes.collect(), ..ClusterFile::default() }
+    let tls = needs_tls().then(own_tls);
+    ClusterFile { cluster_id: new_cluster_id(), nodes: nodes.collect(), tls, ..ClusterFile::default() }
+}
+
+/// Returns whether only TLS can keep other users out of a local cluster, because nodes cannot tell who connects.
+pub fn needs_tls() -> bool {
+    !raftdeck_socket_owner::is_available()
+}
+
+/// Returns the TLS settings of a cluster that issues its own certificates.
+pub fn own_tls() -> TlsSettings {
+    TlsSettings { certificates: crate::certificates::DIRECTORY.into(), ..Default::default() }
 }
 
 impl ClusterDirectory {
@@ -144,6 +156,17 @@ impl ClusterDirectory {
         change(&mut file);
         write(&self.dir, &file)?;
         ClusterDirectory::open(&self.dir)
+    }
+
+    /// Takes other users' rights to the cluster file away, because its handlers may have secrets.
+    pub fn make_private(&self) -> Result<(), String> {
+        use std::os::unix::fs::PermissionsExt as _;
+        let path = self.dir.join(CLUSTER_FILE);
+        let narrow = || match fs::metadata(&path)?.permissions().mode() {
+            mode if mode.trailing_zeros() >= 6 => Ok(()),
+            mode => fs::set_permissions(&path, fs::Permissions::from_mode(mode & 0o700)),
+        };
+        narrow().map_err(|error| format!("cannot make {} private: {error}", path.display()))
     }
 
     /// Issues any missing certificates, and replaces those that expire soon.

@@ -19,7 +19,7 @@ pub mod terminal;
 pub mod terminals;
 
 pub use self::{
-    directory::{CLUSTER_FILE, ClusterDirectory, Started, Stopped, new_cluster_id, new_file},
+    directory::{CLUSTER_FILE, ClusterDirectory, Started, Stopped, needs_tls, new_cluster_id, new_file, own_tls},
     log::Log,
     terminal::{Shape, Terminal},
 };
