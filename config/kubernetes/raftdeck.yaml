@@ -8,7 +8,8 @@ metadata:
   labels: { app: raftdeck }
 spec:
   clusterIP: None
-  # The nodes must find each other before they are ready.
+  # The nodes must find each other before they are ready. And if all are low on disk space, none is ready, but workers
+  # must still finish jobs, and operators must still purge them.
   publishNotReadyAddresses: true
   selector: { app: raftdeck }
   ports:

@@ -101,7 +101,7 @@ tests:
           - exp_labels: { job: pods, instance: n2, cause: quorum_at_risk, member: n1, severity: critical }
             exp_annotations:
               summary: One more failure stops the cluster, or one of its groups
-              description: Bring n1 back, or replace it.
+              description: n1 does not count toward the quorum. `raftdeck status` says why.
 
   - name: an overdue backup is one alert for its cluster
     interval: 1m

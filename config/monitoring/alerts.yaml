@@ -86,7 +86,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: One more failure stops the cluster, or one of its groups
-          description: "Bring {{ $labels.member }} back, or replace it."
+          description: "{{ $labels.member }} does not count toward the quorum. `raftdeck status` says why."
 
       - alert: RaftdeckGroupLacksAReplica
         expr: raftdeck:replica_problem{cause="silent", group!=""}

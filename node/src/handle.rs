@@ -24,7 +24,7 @@ use raftdeck_replica::{
     scheduler::{Answer, Health, Request, Response},
     storage::{StorageError, rescue::recovery::RecoveryOutcome, snapshot::sealed::Sealed},
 };
-use raftdeck_shared::wire::DiskSpace;
+use raftdeck_shared::{wire::DiskSpace, wire::shortfall::Reason};
 use raftdeck_types::LogTime;
 use raftdeck_users::Users;
 use thiserror::Error;
@@ -101,8 +101,8 @@ pub(crate) enum PeerEvent {
     /// The peer or its host closed the connection.
     Gone(NodeId),
     ForwardFailed(NodeId),
-    /// Whether this node's own certificate has expired.
-    CertificateExpired(bool),
+    /// Whether the certificate of this node or of a peer has expired.
+    CertificateExpired(NodeId, bool),
 }
 
 /// The replica state that other tasks can wait on.
@@ -119,8 +119,8 @@ pub struct ReplicaState {
     pub condition: Condition,
     /// The last term that began with a transfer of leadership.
     pub transferred_term: u64,
-    /// Log writes to the local disk are stalled.
-    pub is_disk_stalled: bool,
+    /// Why the replica could not help to commit a submit now.
+    pub shortfall: Option<Reason>,
     pub is_commit_stalled: bool,
     /// The replica was wiped while the node was running, and has not caught up to its earlier state yet.
     pub is_wiped: bool,
@@ -358,8 +358,8 @@ impl Handle {
         let _ = self.peers.send(PeerEvent::ForwardFailed(leader)).await; // As above.
     }
 
-    pub(crate) async fn set_certificate_expired(&self, is_expired: bool) {
-        let _ = self.peers.send(PeerEvent::CertificateExpired(is_expired)).await; // As above.
+    pub(crate) async fn set_certificate_expired(&self, node: NodeId, is_expired: bool) {
+        let _ = self.peers.send(PeerEvent::CertificateExpired(node, is_expired)).await; // As above.
     }
 
     /// Returns a counter that increases whenever the replica runs with no log write outstanding. It stops if the

@@ -15,9 +15,10 @@ use raftdeck_shared::{
     cluster::{ClusterFile, ClusterFileError, ClusterSettings, Given, NodeEntry, RetentionScope},
     system::HAS_PRLIMIT,
     task,
+    wire::NodeStatus,
     wire::ReloadReply,
 };
-use raftdeck_types::{WallTime, duration::millis};
+use raftdeck_types::duration::millis;
 use serde_json::Value;
 use tokio::{
     sync::{Notify, watch},
@@ -71,6 +72,8 @@ pub struct Reloader {
     /// Serialises reloads, so that an older file never replaces a newer one.
     turn: Arc<tokio::sync::Mutex<()>>,
     error: Mutex<Option<String>>,
+    /// Why the file cannot be read as it is now, whether or not anybody has asked for a reload.
+    file_error: Mutex<Option<String>>,
     needs_restart: Mutex<Vec<String>>,
 }
 
@@ -90,13 +93,15 @@ impl Reloader {
             config,
             turn: Arc::default(),
             error: Mutex::default(),
+            file_error: Mutex::default(),
             needs_restart: Mutex::default(),
         })
     }
 
-    /// Returns the error from the last reload of the cluster file or certificates, if it failed.
+    /// Returns the error from the last reload of the cluster file or certificates, or what is wrong with the file now.
     pub(crate) fn error(&self) -> Option<String> {
         let error = self.error.lock().expect("no holder panics").clone();
+        let error = error.or_else(|| self.file_error.lock().expect("no holder panics").clone());
         error.or_else(|| self.tls.as_ref()?.error())
     }
 
@@ -105,14 +110,16 @@ impl Reloader {
         self.needs_restart.lock().expect("no holder panics").clone()
     }
 
-    /// Returns the end of the certificate in use, or 0 without TLS.
-    pub(crate) fn certificate_expires_ms(&self) -> WallTime {
-        self.tls.as_ref().map_or(WallTime::ZERO, |tls| {
-            WallTime(millis(tls.expires().duration_since(UNIX_EPOCH).unwrap_or_default()))
-        })
+    /// Adds the certificate in use and the trusted authorities to a status.
+    pub(crate) fn describe_certificates(&self, status: &mut NodeStatus) {
+        let Some(tls) = &self.tls else { return };
+        status.certificate_expires_ms = millis(tls.expires().duration_since(UNIX_EPOCH).unwrap_or_default());
+        status.certificate_issuer = tls.issuer().unwrap_or(0);
+        status.trusted_issuers = tls.trusted_issuers();
     }
 
-    /// Reloads on every SIGHUP. In between, keeps [`Reloader::needs_restart`] up to date. Never returns.
+    /// Reloads on every SIGHUP. In between, keeps [`Reloader::needs_restart`] and [`Reloader::error`] up to date.
+    /// Never returns.
     pub(crate) async fn follow_signals(self: Arc<Self>) {
         let mut modified = None;
         loop {
@@ -122,11 +129,9 @@ impl Reloader {
             let reloader = Arc::clone(&self);
             let compare = move || {
                 let now = fs::metadata(&reloader.source.path).and_then(|file| file.modified()).ok();
-                if now != modified
-                    && let Ok(file) = reloader.read()
-                {
-                    *reloader.needs_restart.lock().expect("no holder panics") =
-                        needs_restart(&reloader.started_with, &file);
+                // Read a bad file again even if it is unchanged: its mode or a file that it names may be the cause.
+                if now != modified || reloader.file_error.lock().expect("no holder panics").is_some() {
+                    let _ = reloader.read_and_compare(); // The error is kept.
                 }
                 now
             };
@@ -153,18 +158,25 @@ impl Reloader {
         reloading.await.map_err(|error| error.to_string())?
     }
 
+    /// Reads the file, and records what a restart would make of it.
+    fn read_and_compare(&self) -> Result<ClusterFile, String> {
+        let file = self.read().map_err(|error| error.to_string());
+        *self.file_error.lock().expect("no holder panics") = file.as_ref().err().cloned();
+        let file = file?;
+        *self.needs_restart.lock().expect("no holder panics") = needs_restart(&self.started_with, &file);
+        Ok(file)
+    }
+
     fn replace(&self) -> Result<ReloadReply, String> {
         // Do everything that can fail first, so that a failed reload changes nothing.
-        let file = self.read().map_err(|error| error.to_string())?;
+        let file = self.read_and_compare()?;
         if let Some(tls) = &self.tls {
             tls.reload()?;
         }
         let file = Arc::new(file);
         let before = self.current.send_replace(Arc::clone(&file));
         // Report what changed, and which changes have not taken effect yet.
-        let mut reply =
-            ReloadReply { needs_restart: needs_restart(&self.started_with, &file), ..ReloadReply::default() };
-        self.needs_restart.lock().expect("no holder panics").clone_from(&reply.needs_restart);
+        let mut reply = ReloadReply { needs_restart: self.needs_restart(), ..ReloadReply::default() };
         for (name, handler) in &file.handlers {
             match before.handlers.get(name) {
                 None => reply.added.push(name.clone()),

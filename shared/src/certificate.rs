@@ -87,6 +87,8 @@ impl Files {
 pub struct Certificate {
     pub identity: Identity,
     pub expires: SystemTime,
+    /// The [id](crate::issuer::id) of the authority that has signed it.
+    pub issuer: Option<u32>,
     pub(crate) key: Arc<CertifiedKey>,
     pub(crate) authorities: Arc<RootCertStore>,
 }
@@ -115,7 +117,9 @@ impl Certificate {
             return Err(in_certificate(&"the certificate has expired; `raftdeck cert` makes a new one"));
         }
         verify(&chain, &authorities, &files.authorities).map_err(|why| in_certificate(&why))?;
-        let expires = chain_expires(&chain).map_err(|why| in_certificate(&why))?;
+        let expires =
+            chain_expires(&chain, &read_certificates(&files.authorities)?).map_err(|why| in_certificate(&why))?;
+        let issuer = crate::issuer::find(&identity.cluster, &chain, &authorities);
         check_private(&files.key)?;
         let key = CertifiedKey::from_der(chain, read_key(&files.key)?, &provider()).map_err(|why| match why {
             rustls::Error::InconsistentKeys(_) => {
@@ -123,7 +127,7 @@ impl Certificate {
             }
             _ => in_file(&files.key, &format!("expected a key of {KEY_KINDS}")),
         })?;
-        Ok(Certificate { identity, expires, key: Arc::new(key), authorities })
+        Ok(Certificate { identity, expires, issuer, key: Arc::new(key), authorities })
     }
 
     /// Reads a certificate and checks that it belongs to this node of this cluster.
@@ -252,16 +256,24 @@ pub fn expires(certificate: &CertificateDer<'_>) -> Result<SystemTime, String> {
     }
 }
 
-/// Returns the earliest expiry of a certificate and its intermediate authorities. Intermediates that have already
-/// expired are ignored, since the certificate's validity cannot depend on them.
+/// Returns the earliest expiry of a certificate, its intermediate authorities and its root among `roots`.
+///
+/// Intermediates that have already expired are ignored, since the certificate's validity cannot depend on them. An
+/// expired root counts: our own TLS accepts it, but that of curl, etcdctl and Python does not.
 ///
 /// # Errors
 /// The certificate cannot be parsed.
 #[doc(hidden)]
-pub fn chain_expires(chain: &[CertificateDer<'_>]) -> Result<SystemTime, String> {
+pub fn chain_expires(chain: &[CertificateDer<'_>], roots: &[CertificateDer<'_>]) -> Result<SystemTime, String> {
     let (leaf, intermediates) = chain.split_first().ok_or("there is no certificate")?;
-    let ends = intermediates.iter().filter_map(|ca| expires(ca).ok());
-    Ok(ends.filter(|end| *end > SystemTime::now()).fold(expires(leaf)?, SystemTime::min))
+    let has_signed = |root: &&CertificateDer<'_>| {
+        let mut alone = RootCertStore::empty();
+        alone.add((*root).clone()).is_ok() && verify(chain, &alone, Path::new("")).is_ok()
+    };
+    // A root may have been renewed with the same key. Then either copy will do.
+    let root_end = roots.iter().filter(has_signed).filter_map(|root| expires(root).ok()).max();
+    let ends = intermediates.iter().filter_map(|ca| expires(ca).ok()).filter(|end| *end > SystemTime::now());
+    Ok(ends.chain(root_end).fold(expires(leaf)?, SystemTime::min))
 }
 
 /// Refuses a private key that others can read. A key owned by root may be group-readable, as on container platforms.

@@ -13,7 +13,7 @@ use crate::{
         Cause, ChangeScheduleRequest, ChangeUserRequest, DiskDamaged, DiskRepaired, EntryPurpose, Fault, FaultEnd,
         Membership, MessageError, MessageRefused, Observation, Reason, Replication, Role, Standing, StoredRecord,
         Topic, VoteRefusal, change_schedule_request::Change, observation::What, operator_request::Request,
-        place_request::Change as Place,
+        place_request::Change as Place, shortfall,
     },
 };
 
@@ -429,6 +429,18 @@ pub fn role(role: Role) -> &'static str {
         Role::Candidate => "candidate",
         Role::Leader => "leader",
         Role::Unspecified => "unknown",
+    }
+}
+
+/// Says what a member with this shortfall does, as in "n3 is low on disk space".
+#[must_use]
+pub fn shortfall(reason: shortfall::Reason) -> &'static str {
+    match reason {
+        shortfall::Reason::Certificate => "has an expired certificate",
+        shortfall::Reason::Data => "is resyncing",
+        shortfall::Reason::Unspecified | shortfall::Reason::Stalled => "stores no entries",
+        shortfall::Reason::Disk => "is low on disk space",
+        shortfall::Reason::Behind => "is catching up",
     }
 }
 

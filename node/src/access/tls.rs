@@ -117,6 +117,11 @@ impl Tls {
         self.certificate.read().expect("no holder panics").expires
     }
 
+    /// Returns the ID of the CA of the current certificate.
+    pub(crate) fn issuer(&self) -> Option<u32> {
+        self.certificate.read().expect("no holder panics").issuer
+    }
+
     /// See [`Certificate::check_host`].
     pub(crate) fn check_host(&self, host: &str) -> Result<(), String> {
         self.certificate.read().expect("no holder panics").check_host(host)

@@ -210,7 +210,9 @@ impl Driver {
             PeerEvent::LinkLost(peer) => scheduler.input(Input::LinkLost(peer)),
             PeerEvent::Gone(peer) => scheduler.input(Input::PeerGone(peer)),
             PeerEvent::ForwardFailed(leader) => scheduler.forward_failed(leader),
-            PeerEvent::CertificateExpired(is_expired) => scheduler.set_certificate_expired(is_expired),
+            PeerEvent::CertificateExpired(node, is_expired) => {
+                scheduler.input(Input::CertificateExpired(node, is_expired));
+            }
         }
     }
 

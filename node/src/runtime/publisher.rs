@@ -105,7 +105,7 @@ impl Publisher {
             in_touch: raft.has_recent_contact(),
             condition: replica.condition(),
             transferred_term: self.outages.transferred_term,
-            is_disk_stalled: replica.progress().stalled_nodes().any(|node| node == raft.id()),
+            shortfall: replica.own_shortfall(),
             is_commit_stalled: replica.progress().commit_stalled_ms().is_some(),
             is_wiped,
             keys_in_flight: replica.machine().service().keys.in_flight(),

@@ -2,19 +2,19 @@
 
 use std::sync::atomic::Ordering;
 
-use raftdeck_diagnosis::node::is_expired_certificate;
+use raftdeck_shared::{describe, wire::shortfall::Reason};
 
 use crate::{context::GroupContext, handle::ReplicaState};
 
-/// Checks whether this node can currently serve clients.
+/// Checks whether this node can serve clients, and could help to commit a submit in each of its groups.
 ///
 /// # Errors
 /// Returns the reason if it cannot.
 pub(crate) fn readiness(context: &GroupContext) -> Result<(), String> {
-    if context.problems.tracker().problems().iter().any(is_expired_certificate) {
+    let replica_state = *context.handle.replica_state().borrow();
+    if replica_state.shortfall == Some(Reason::Certificate) {
         return Err("the certificate of the node has expired".into());
     }
-    let replica_state = *context.handle.replica_state().borrow();
     if context.is_stopping.load(Ordering::Relaxed) {
         return Err("the node is stopping".into());
     }
@@ -37,20 +37,18 @@ pub(crate) fn readiness(context: &GroupContext) -> Result<(), String> {
     Ok(())
 }
 
-/// Checks whether one replica can serve clients.
-fn check_replica(state: &ReplicaState) -> Result<(), &'static str> {
+/// Checks one replica.
+fn check_replica(state: &ReplicaState) -> Result<(), String> {
     if state.condition.predates_recovery() {
-        Err("the replica is from before a recovery")
+        Err("the replica is from before a recovery".into())
     } else if !state.in_touch {
-        Err("there is no contact with the leader, or with a majority")
+        Err("there is no contact with the leader, or with a majority".into())
     } else if state.health.is_held_up {
-        Err("the replica stores no entries until it has disk space, or has loaded a snapshot")
-    } else if !state.condition.can_serve() {
-        Err("the replica is resyncing, and does not count toward the quorum yet")
-    } else if state.is_disk_stalled {
-        Err("a write to the log has taken too long")
+        Err("the replica stores no entries until it has disk space, or has loaded a snapshot".into())
+    } else if let Some(reason) = state.shortfall {
+        Err(format!("the replica {}, and does not count toward the quorum", describe::shortfall(reason)))
     } else if state.is_commit_stalled {
-        Err("entries are pending, and nothing commits")
+        Err("entries are pending, and nothing commits".into())
     } else {
         Ok(())
     }

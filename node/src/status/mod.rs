@@ -65,7 +65,7 @@ impl GroupContext {
         status.ended_faults = self.faults.ended();
         status.executing = self.executing.load(Ordering::Relaxed);
         status.finishing_jobs = self.is_draining_jobs.load(Ordering::Relaxed);
-        status.certificate_expires_ms = self.reloader.certificate_expires_ms().0;
+        self.reloader.describe_certificates(&mut status);
         status.needs_restart = self.reloader.needs_restart();
         status.known = self.book.known();
         // With several groups, add a summary of each group's replica, and the placement table.

@@ -7,6 +7,7 @@ use std::{
     net::SocketAddr,
     path::PathBuf,
     sync::Arc,
+    sync::atomic::Ordering,
     time::{Duration, SystemTime},
 };
 
@@ -31,6 +32,7 @@ use raftdeck_replica::{
 };
 use raftdeck_shared::{
     cluster::{Address, BUILT_IN_HANDLERS},
+    wire::shortfall::Reason,
     wire::{Downtime, Latency, LinkState, Problem, ProblemCause, QueueStatus},
 };
 use raftdeck_types::{LogTime, Millis, Uptime, WallTime, duration::millis};
@@ -79,7 +81,6 @@ pub(crate) async fn watch(source: Source, state_dbs: Vec<StateDb>, data: PathBuf
     let mut directory = DataDirectory::new(data);
     let mut forecast = Forecast::default();
     let mut pauses = Pauses::default();
-    let mut was_expired = false;
     let mut failed_bytes = 0;
     let uptime = || Uptime(millis(context.started.elapsed()));
     let mut clock_steps = ClockSteps::new(wall_ms(), uptime(), log_ahead_ms(&source).await);
@@ -91,8 +92,9 @@ pub(crate) async fn watch(source: Source, state_dbs: Vec<StateDb>, data: PathBuf
         let files = directory.sizes().await;
         let Some(sample) = node_sample(&source, files.set_aside_bytes, &crashes).await else { return };
         let is_expired = sample.certificate_left_ms == Some(Millis::ZERO);
-        if std::mem::replace(&mut was_expired, is_expired) || is_expired {
-            join_all(context.handles.iter().map(|handle| handle.set_certificate_expired(is_expired))).await;
+        if context.links.has_expired_certificate.swap(is_expired, Ordering::Relaxed) != is_expired {
+            join_all(context.handles.iter().map(|handle| handle.set_certificate_expired(context.node, is_expired)))
+                .await;
         }
         let mut copied = Vec::new();
         let mut found = sample.problems();
@@ -131,7 +133,7 @@ pub(crate) async fn watch(source: Source, state_dbs: Vec<StateDb>, data: PathBuf
         found.extend(context.book.members().iter().filter_map(|member| context.links.problem(NodeId(member.node))));
         found.retain(|problem| !is_expected(context, problem));
         found.extend(super::file_differences::problems(context, source.tls.as_deref()));
-        found.extend(context.observer.counts.refusals.problems());
+        add_refusals(&mut found, context.observer.counts.refusals.problems());
         add_access_problems(context, &mut found);
         for problem in found.iter_mut().filter(|problem| problem.node == 0) {
             problem.node = context.node.0;
@@ -327,6 +329,16 @@ pub(crate) fn has_replica(context: &GroupContext) -> bool {
     row.is_none_or(|row| row.replicas.contains(&context.node))
 }
 
+/// Adds the problems of refused requests, except for users whose share already has a warning with its figures.
+fn add_refusals(found: &mut Vec<Problem>, refusals: Vec<Problem>) {
+    for refusal in refusals {
+        let is_same = |known: &Problem| known.user == refusal.user && Kind::of(known) == Kind::of(&refusal);
+        if refusal.user.is_empty() || !found.iter().any(is_same) {
+            found.push(refusal);
+        }
+    }
+}
+
 /// Collects a replica's measurements for the diagnosis. A leader adds those of its followers.
 fn replica_sample(context: &GroupContext, replica: &Replica, woke_at: Option<Instant>) -> ReplicaSample {
     let raft = replica.raft();
@@ -370,10 +382,9 @@ fn replica_sample(context: &GroupContext, replica: &Replica, woke_at: Option<Ins
     }
     sample.commit_stalled_ms = replica.progress().commit_stalled_ms();
     sample.voters = raft.membership().voters.iter().map(|node| node.0).collect();
-    let damaged = raft.followers().filter(|(_, view)| view.damaged).map(|(node, _)| node);
-    let failing = damaged.chain(replica.progress().stalled_nodes());
-    let failing = failing.filter(|node| *node != raft.id() && raft.membership().voters.contains(node));
-    sample.missing_voters = failing.chain(awaited_voters(raft)).map(|node| node.0).collect();
+    let short = replica.shortfalls().filter(|(node, _)| raft.membership().voters.contains(node));
+    let awaited = awaited_voters(raft).map(|node| (node, Reason::Data));
+    sample.missing_voters = short.chain(awaited).map(|(node, reason)| (node.0, reason)).collect();
     let memory = replica.memory_use();
     sample.refuses_for_memory_of = memory.reaches_percent(100).then_some(memory.node.0);
     sample.full_store = replica.machine().service().keys.full(context.effective_file().keys.store_bytes());

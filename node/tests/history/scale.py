@@ -66,7 +66,9 @@ class Cluster:
             except Failed as failed:
                 if time.monotonic() > deadline or failed.code == "RESOURCE_EXHAUSTED":
                     raise
-                self.failures[failed.text[:40] if failed.code == "UNAVAILABLE" else failed.code] += 1
+                # grpcio calls it UNKNOWN if a GOAWAY says that the server has not begun the call (RFC 9113, 8.7).
+                is_explained = failed.code == "UNAVAILABLE" or "GOAWAY received" in failed.text
+                self.failures[failed.text[:40] if is_explained else failed.code] += 1
                 following = self.addresses[(self.addresses.index(address) + 1) % len(self.addresses)]
                 self.address = failed.leader or following
 

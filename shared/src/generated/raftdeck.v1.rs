@@ -4053,7 +4053,7 @@ pub struct PlaceReply {
 /// One group as one node sees it.
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GroupStatus {
     #[prost(uint64, tag = "1")]
     pub id: u64,
@@ -4125,6 +4125,77 @@ pub struct GroupStatus {
     pub stalled_nodes: ::prost::alloc::vec::Vec<u64>,
     #[prost(uint64, tag = "33")]
     pub commit_stalled_ms: u64,
+    #[prost(message, repeated, tag = "34")]
+    pub shortfalls: ::prost::alloc::vec::Vec<Shortfall>,
+}
+/// Why a member could not help to commit a submit now. A node is safe to stop if, in every group, a majority of the
+/// voters remains that has no shortfall.
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Shortfall {
+    #[prost(uint64, tag = "1")]
+    pub node: u64,
+    #[prost(enumeration = "shortfall::Reason", tag = "2")]
+    pub reason: i32,
+}
+/// Nested message and enum types in `Shortfall`.
+pub mod shortfall {
+    #[derive(serde::Serialize, serde::Deserialize)]
+    #[serde(rename_all = "snake_case")]
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Reason {
+        Unspecified = 0,
+        /// its certificate has expired
+        Certificate = 1,
+        /// it lacks data, or is not a member yet
+        Data = 2,
+        /// it stores no entries
+        Stalled = 3,
+        /// it is below `free_min_mb`
+        Disk = 4,
+        /// it has not caught up with the leader's log
+        Behind = 5,
+    }
+    impl Reason {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "REASON_UNSPECIFIED",
+                Self::Certificate => "REASON_CERTIFICATE",
+                Self::Data => "REASON_DATA",
+                Self::Stalled => "REASON_STALLED",
+                Self::Disk => "REASON_DISK",
+                Self::Behind => "REASON_BEHIND",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "REASON_UNSPECIFIED" => Some(Self::Unspecified),
+                "REASON_CERTIFICATE" => Some(Self::Certificate),
+                "REASON_DATA" => Some(Self::Data),
+                "REASON_STALLED" => Some(Self::Stalled),
+                "REASON_DISK" => Some(Self::Disk),
+                "REASON_BEHIND" => Some(Self::Behind),
+                _ => None,
+            }
+        }
+    }
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -4732,6 +4803,8 @@ pub struct MessageBatch {
     /// present if the sender's disk is low on space
     #[prost(message, optional, tag = "5")]
     pub low_disk: ::core::option::Option<DiskSpace>,
+    #[prost(bool, tag = "6")]
+    pub has_expired_certificate: bool,
 }
 /// The free space on a node's data disk. The disk is low on space if this is below the limit.
 #[derive(serde::Serialize, serde::Deserialize)]
@@ -6809,6 +6882,15 @@ pub struct NodeStatus {
     /// how long it has been waiting for a commit or a leader; 0 if not unusually long
     #[prost(uint64, tag = "97")]
     pub commit_stalled_ms: u64,
+    /// of this node and, on a leader, of its followers
+    #[prost(message, repeated, tag = "129")]
+    pub shortfalls: ::prost::alloc::vec::Vec<Shortfall>,
+    /// with TLS: the CAs that this node trusts, as in `UsersReply`
+    #[prost(fixed32, repeated, tag = "130")]
+    pub trusted_issuers: ::prost::alloc::vec::Vec<u32>,
+    /// with TLS: the CA of the certificate that it serves
+    #[prost(fixed32, tag = "131")]
+    pub certificate_issuer: u32,
 }
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
@@ -7125,6 +7207,7 @@ pub struct LogRangeRequest {
     /// at most 1000
     #[prost(uint32, tag = "2")]
     pub limit: u32,
+    /// has no effect: the log outlives a purge, so its bytes are never served
     #[prost(bool, tag = "3")]
     pub with_payload: bool,
 }
@@ -7151,6 +7234,7 @@ pub struct LogRow {
     pub summary: ::prost::alloc::string::String,
     #[prost(uint64, tag = "5")]
     pub payload_bytes: u64,
+    /// always empty
     #[prost(bytes = "bytes", tag = "6")]
     pub payload: ::prost::bytes::Bytes,
     /// only if `limit` is 1: up to 500 lines describing the entry's calls and jobs

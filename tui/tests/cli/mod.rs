@@ -228,7 +228,7 @@ async fn status_prints_exact_json() {
     let fake = fake_leader(|_| {});
     let expected = format!(
         concat!(
-            r#"{{"nodes":[{{"id":"n1","name":"n1","api":"{}","peer":null,"pid":4242,"up":true,"role":"leader","standing":"voter","term":3,"#,
+            r#"{{"nodes":[{{"id":"n1","name":"n1","api":"{}","peer":null,"pid":4242,"up":true,"role":"leader","standing":"voter","safe_to_stop":false,"term":3,"#,
             r#""leader":"n1","last":0,"commit":0,"applied":0,"state_hash":"0000000000000000","version":"","certificate_expires_ms":null,"needs_restart":[],"clock_ahead_ms":0,"memory":null,"disk_space":null,"#,
             r#""fsync_p50_ms":null,"fsync_p99_ms":null}}],"leader":"n1","#,
             r#""term":3,"quorum":{{"needed":1,"up":1,"ok":true}},"can_commit":true,"commit_p50_ms":null,"commit_p99_ms":null,"problems":[],"faults":0,"queues":[]}}"#,

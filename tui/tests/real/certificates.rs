@@ -165,12 +165,12 @@ async fn init_writes_a_directory_for_each_machine_from_which_its_node_starts() {
     let file = copy.join("cluster.toml").display().to_string();
     let cert = |words: &[&str]| Cluster::call_elsewhere(&[&["--cluster", &file, "cert"], words].concat());
     assert_eq!(cert(&["ca", "--replace"]).code, 0);
-    let warns = async || {
-        raftdeck_test_support::wait::wanted(cert(&["renew", "--dry-run"]), |preview| {
-            preview.out.contains("does not trust the new CA")
+    let refuses = async || {
+        raftdeck_test_support::wait::wanted(cert(&["renew", "--dry-run"]), |refused| {
+            refused.code == 1 && refused.err.contains("the new CA is not trusted yet by n1")
         })
     };
-    raftdeck_test_support::wait::wait_for("a warning", super::TIMEOUT, warns).await;
+    raftdeck_test_support::wait::wait_for("a refusal", super::TIMEOUT, refuses).await;
 }
 
 #[test]

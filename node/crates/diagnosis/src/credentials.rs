@@ -22,6 +22,9 @@ const USE_RETENTION_MS: Millis = Millis::HOUR.times(26);
 /// How long we remember a refusal. Refusals are critical problems, so they expire sooner.
 const REFUSAL_RETENTION_MS: Millis = Millis::MINUTE.times(15);
 
+/// Why a token is refused that its user does not have. We cannot tell a revoked token from a mistyped one.
+pub const UNKNOWN_TOKEN: &str = "its token is revoked, expired or wrong";
+
 const USERS_MAX: usize = 2_000;
 const CREDENTIALS_PER_USER_MAX: usize = 8;
 const REPORTED_MAX: usize = 25;
@@ -206,7 +209,9 @@ impl User {
     fn refused(&self, now: WallTime) -> Option<Problem> {
         let (calls, why) = self.refusals.filter(|(calls, _)| calls.is_active_at(now))?;
         let problem = Kind::CredentialRefused.problem(0, format!("requests are refused: {why}"));
-        Some(Problem { since_ms: calls.first_ms.0, last_ms: calls.last_ms.0, ..problem })
+        // Someone may have revoked it on purpose. If that holds up work, the queue has a problem.
+        let critical = (why == UNKNOWN_TOKEN).then_some(false);
+        Some(Problem { since_ms: calls.first_ms.0, last_ms: calls.last_ms.0, critical, ..problem })
     }
 
     /// Reports a credential that expired while in use. We cannot rely on repeated refusals here: a

@@ -181,12 +181,6 @@ pub fn expired_certificate(node: u64) -> Problem {
     Problem { critical: Some(true), ..problem }
 }
 
-/// Returns whether a problem reports that a node's own certificate has expired. Existing connections to peers keep
-/// working, but no client can connect.
-pub fn is_expired_certificate(problem: &Problem) -> bool {
-    Kind::of(problem) == Kind::CertificateExpires && problem.critical == Some(true)
-}
-
 fn reload_failed(sample: &NodeSample) -> Option<Problem> {
     let error = sample.reload_error.as_ref()?;
     Some(Kind::ReloadFailed.problem(sample.node, format!("cannot reload: {error}")))

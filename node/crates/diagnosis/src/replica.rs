@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 
 use raftdeck_raft::{Condition, Wait};
 use raftdeck_shared::wire::{MB, Problem, problem::Fix};
+use raftdeck_shared::{describe, wire::shortfall::Reason};
 use raftdeck_types::{LogTime, Millis};
 
 use crate::{Kind, capacity::Resource};
@@ -50,8 +51,8 @@ pub struct ReplicaSample {
     pub followers: Vec<FollowerSample>,
     pub commit_stalled_ms: Option<Millis>,
     pub voters: Vec<u64>,
-    /// The members that should vote, but are being resynced or do not store any entries.
-    pub missing_voters: Vec<u64>,
+    /// The members that should vote, but could not help to commit a submit.
+    pub missing_voters: Vec<(u64, Reason)>,
     /// The member with the least memory, if that memory is full.
     pub refuses_for_memory_of: Option<u64>,
     /// A node that is low on disk space, if no majority has room.
@@ -205,11 +206,22 @@ fn no_room_for_snapshot(sample: &ReplicaSample) -> Option<Problem> {
 /// Reports that some voters are missing, and that the rest are only just a majority.
 fn quorum_at_risk(sample: &ReplicaSample) -> Option<Problem> {
     let silent = sample.followers.iter().filter(|follower| follower.silent_ms >= SILENT_MS);
-    let silent = silent.map(|follower| follower.node).filter(|node| sample.voters.contains(node));
-    let missing = Vec::from_iter(silent.chain(sample.missing_voters.iter().copied()));
-    let present = sample.voters.iter().filter(|voter| !missing.contains(voter)).count();
-    let problem = Kind::QuorumAtRisk.problem(*missing.first()?, "one more failure loses the quorum");
-    (present == sample.voters.len() / 2 + 1).then_some(problem)
+    let silent = silent.filter(|follower| sample.voters.contains(&follower.node)).map(|follower| (follower.node, None));
+    let missing = Vec::from_iter(silent.chain(sample.missing_voters.iter().map(|(node, why)| (*node, Some(*why)))));
+    let present = sample.voters.iter().filter(|voter| missing.iter().all(|(node, _)| node != *voter)).count();
+    let (node, why) = *missing.first()?;
+    (present == sample.voters.len() / 2 + 1).then(|| Kind::QuorumAtRisk.problem(node, at_risk(why)))
+}
+
+/// Returns the detail of [`Kind::QuorumAtRisk`]. It names a shortfall that a count of the votes would not show.
+#[must_use]
+pub fn at_risk(why: Option<Reason>) -> String {
+    match why {
+        Some(why @ (Reason::Certificate | Reason::Disk | Reason::Behind)) => {
+            format!("{}: one more failure stops submits", describe::shortfall(why))
+        }
+        _ => "one more failure loses the quorum".to_owned(),
+    }
 }
 
 fn writes_refused(sample: &ReplicaSample) -> Option<Problem> {

@@ -81,11 +81,10 @@ impl Tracked {
         !matches!(self.state, State::Pending { .. })
     }
 
-    /// Returns the journal record for the end of the problem, with our best estimate of when it ended.
+    /// Returns the journal record for the end of the problem. One from before a restart ended with that restart.
     fn end(self, now: WallTime) -> JournalRecord {
         let at_ms = match self.state {
             State::Restored { restored_ms } => restored_ms,
-            State::Reported if self.problem.last_ms > 0 => WallTime(self.problem.last_ms),
             _ => now,
         };
         Tracker::record(self.problem, true, at_ms)

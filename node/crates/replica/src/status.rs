@@ -77,6 +77,7 @@ pub fn group_status(replica: &Replica) -> wire::GroupStatus {
         generation: raft.origin().generation,
         second_copy: condition.waits_for() == Some(Wait::Operator),
         stalled_nodes: replica.progress().stalled_nodes().map(|node| node.0).collect(),
+        shortfalls: shortfalls(replica),
         commit_stalled_ms: replica.progress().commit_stalled_ms().unwrap_or(Millis::ZERO).0,
         live_jobs: state.jobs.live_count() as u64,
         job_counts: JobState::ALL.map(|job_state| state.jobs.total_counts().get(job_state)).into(),
@@ -84,6 +85,10 @@ pub fn group_status(replica: &Replica) -> wire::GroupStatus {
         has_moved: report.is_some_and(|report| report.has_moved),
         ..Default::default()
     }
+}
+
+fn shortfalls(replica: &Replica) -> Vec<wire::Shortfall> {
+    replica.shortfalls().map(|(node, reason)| wire::Shortfall { node: node.0, reason: reason.into() }).collect()
 }
 
 /// Adds the placement table to a status that has all groups.
@@ -168,6 +173,7 @@ pub fn replica_status(
         generation: raft.origin().generation,
         second_copy: condition.waits_for() == Some(Wait::Operator),
         stalled_nodes: replica.progress().stalled_nodes().map(|node| node.0).collect(),
+        shortfalls: shortfalls(replica),
         commit_stalled_ms: replica.progress().commit_stalled_ms().unwrap_or(Millis::ZERO).0,
         clock_ahead_ms: replica.clock_off_by_ms(),
         heard_ms: (raft.leaderless_ticks() * tick_ms).0,

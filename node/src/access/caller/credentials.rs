@@ -39,7 +39,7 @@ impl Checks {
         let why = match users.authenticate(name, proof, wall_ms()) {
             Ok(_) | Err(Denial::Behind) => return,
             Err(_) if user.tokens.iter().any(|own| Some(own.hash) == token) => "its token has expired",
-            Err(_) => "its token is revoked, expired or wrong",
+            Err(_) => raftdeck_diagnosis::credentials::UNKNOWN_TOKEN,
         };
         self.recent.credentials().refused(name, token, why, wall_ms());
     }

@@ -62,8 +62,7 @@ impl KeyMemory {
         if count.bytes < share {
             return Ok(());
         }
-        // Do not name the user, because any other user can read the node's status.
-        refusals.limit_reached("the keys of a user have reached its share of memory");
+        refusals.share_reached(user, "its keys have reached its share of memory");
         let [held, share] = [count.bytes, share].map(size::format);
         Err(Status::resource_exhausted(format!(
             "user {user} may add no keys: those under its prefixes hold {held}, its share is {share}"

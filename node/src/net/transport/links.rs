@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeMap,
+    sync::atomic::AtomicBool,
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -84,6 +85,8 @@ pub struct Links {
     pub(super) faults: Arc<Faults>,
     pub(super) observer: Arc<Observer>,
     pub(super) free_space: Arc<FreeSpace>,
+    /// Whether our own certificate has expired. Peers cannot tell, because their connections outlast it.
+    pub(crate) has_expired_certificate: AtomicBool,
     /// Reports a sample of the outgoing messages to observers.
     pub(crate) tap: Tap,
     cables: Cables,
@@ -99,6 +102,7 @@ impl Links {
             faults,
             observer,
             free_space,
+            has_expired_certificate: false.into(),
             tap: Tap::new(),
             cables: Cables::default(),
             timing,

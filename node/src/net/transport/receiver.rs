@@ -23,7 +23,7 @@ use raftdeck_shared::{
     cluster::{check_address, check_name},
     task,
     wire::{
-        self, DiskSpace,
+        self,
         peer_frame::Frame,
         peer_server::{Peer, PeerServer},
     },
@@ -218,8 +218,8 @@ async fn read(
     handles: &[Handle],
     config: &SharedConfig,
 ) -> Result<(), Status> {
-    // Start with a dummy value to force the first report. The peer's other stream may have reported something else.
-    let mut low_disk = Some(DiskSpace::default());
+    // Always pass on the first report. The peer's other stream may have reported something else.
+    let mut reported = None;
     while let Some(frame) = frames.message().await? {
         let batch = match frame.frame {
             Some(Frame::Batch(batch)) => batch,
@@ -235,10 +235,11 @@ async fn read(
         }
         links.record_contact(from, &batch.messages);
         links.observer.merge(Moment { at_ms: WallTime(batch.at_ms), logical: batch.logical });
-        if low_disk != batch.low_disk {
-            low_disk = batch.low_disk;
+        let report = (batch.low_disk, batch.has_expired_certificate);
+        if reported.replace(report) != Some(report) {
             for handle in handles {
                 handle.peer_disk_space(from, batch.low_disk).await;
+                handle.set_certificate_expired(from, batch.has_expired_certificate).await;
             }
         }
         for message in batch.messages {

@@ -4,7 +4,7 @@
 //! messages before they are put in a frame ([`DelayLine`]). Slow motion is separate from faults: it delays every frame
 //! afterwards, in a queue called a *cable*.
 
-use std::{iter::repeat, sync::Arc, time::Duration};
+use std::{iter::repeat, sync::Arc, sync::atomic::Ordering, time::Duration};
 
 use futures_util::{StreamExt as _, stream};
 use raftdeck_platform::{
@@ -326,9 +326,14 @@ async fn send(
     }
     let now = links.observer.now();
     let clock_ms = links.faults.clock(cluster_time::unix_ms());
-    let low_disk = links.free_space.low();
-    let batch =
-        wire::MessageBatch { messages, at_ms: now.at_ms.0, logical: now.logical, clock_ms: clock_ms.0, low_disk };
+    let batch = wire::MessageBatch {
+        messages,
+        at_ms: now.at_ms.0,
+        logical: now.logical,
+        clock_ms: clock_ms.0,
+        low_disk: links.free_space.low(),
+        has_expired_certificate: links.has_expired_certificate.load(Ordering::Relaxed),
+    };
     frames.send(frame(Frame::Batch(batch))).await.map_err(|_| "the stream ended".into())
 }
 

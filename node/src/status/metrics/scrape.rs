@@ -19,7 +19,10 @@ use raftdeck_jobs::{JobState, Name};
 use raftdeck_platform::{cluster_time, telemetry::latency::Histogram};
 use raftdeck_raft::NodeId;
 use raftdeck_replica::status::HANDLERS_MAX;
-use raftdeck_shared::wire::{GroupStatus, LinkState, Memory, NodeStatus, Role, Standing};
+use raftdeck_shared::{
+    wire::Shortfall,
+    wire::{GroupStatus, LinkState, Memory, NodeStatus, Role, Standing},
+};
 
 use super::{
     Source,
@@ -200,16 +203,14 @@ impl Scrape {
                     (vec![("to", &**name)], status.last.saturating_sub(peer.match_index) as f64)
                 });
             out.gauges("raftdeck_server_follower_lag_entries", "Entries that a follower does not have yet", lags)?;
-            let damaged = status.peers.iter().filter(|peer| peer.damaged).map(|peer| peer.node);
-            let missing = Vec::from_iter(damaged.chain(status.stalled_nodes.iter().copied()));
-            let reachable = self.reachable(&status.voters, &missing);
+            let reachable = self.reachable(&status.voters, &status.shortfalls);
             let learners = status.membership.iter().flat_map(|membership| &membership.learners);
             let awaited = learners.filter(|learner| learner.promote && !status.voters.contains(&learner.node)).count();
             let help = "Members that have a vote, or get one once they have caught up";
             out.gauge("raftdeck_server_voters", help, (status.voters.len() + awaited) as f64)?;
             out.gauge(
                 "raftdeck_server_voters_reached",
-                "Members with a vote that the leader reaches, and that store entries",
+                "Members with a vote that the leader reaches, and that could help to commit a submit",
                 reachable as f64,
             )?;
         }
@@ -250,10 +251,11 @@ impl Scrape {
         out.histograms("raftdeck_network_peer_round_trip_time_seconds", help, trips)
     }
 
-    /// Returns how many of `nodes` are reachable and not stalled, counting this node too.
-    fn reachable(&self, nodes: &[u64], stalled: &[u64]) -> usize {
+    /// Returns how many of `nodes` are reachable and have no shortfall, counting this node too.
+    fn reachable(&self, nodes: &[u64], shortfalls: &[Shortfall]) -> usize {
+        let is_short = |node: &u64| shortfalls.iter().any(|shortfall| shortfall.node == *node);
         let peers = self.status.peers.iter().filter(|peer| peer.link() == LinkState::Up).map(|peer| peer.node);
-        peers.chain([self.status.node]).filter(|node| nodes.contains(node) && !stalled.contains(node)).count()
+        peers.chain([self.status.node]).filter(|node| nodes.contains(node) && !is_short(node)).count()
     }
 
     /// Writes a series for each of this node's replicas, if there are several groups.
@@ -273,7 +275,7 @@ impl Scrape {
         gauge("raftdeck_group_replicas", "Replicas of the group", &|g| g.replicas.len() as f64)?;
         gauge("raftdeck_group_replicas_reached", "Replicas with a vote that the node reaches", &|g| {
             let voting = Vec::from_iter(g.replicas.iter().copied().filter(|node| g.voters.contains(node)));
-            self.reachable(&voting, &g.stalled_nodes) as f64
+            self.reachable(&voting, &g.shortfalls) as f64
         })
     }
 

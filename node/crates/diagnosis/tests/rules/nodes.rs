@@ -1,7 +1,7 @@
 use raftdeck_diagnosis::{
     Kind, Severity,
     capacity::{Capacity, Forecast, Resource},
-    node::{NodeSample, is_expired_certificate},
+    node::NodeSample,
     replica::{FollowerSample, ReplicaHistory, ReplicaSample},
 };
 use raftdeck_raft::{
@@ -124,7 +124,7 @@ fn a_certificate_is_a_warning_in_its_last_two_weeks_and_critical_once_it_has_exp
     for (left_ms, severity) in [(13 * DAY_MS, Severity::Warning), (1, Severity::Warning), (0, Severity::Critical)] {
         let found = problems(Millis(left_ms));
         assert_eq!((kinds(&found), Severity::of(&found[0])), (vec![Kind::CertificateExpires], severity));
-        assert_eq!(is_expired_certificate(&found[0]), left_ms == 0);
+        assert_eq!(found[0].detail.contains("has expired"), left_ms == 0);
     }
 }
 
@@ -257,20 +257,22 @@ fn a_capacity_says_when_it_will_be_full() {
 
 #[test]
 fn a_leader_reports_that_its_quorum_has_no_vote_to_spare() {
+    use raftdeck_shared::wire::shortfall::Reason;
     let with_voters = |count: u64| {
         let followers = (2..=count).map(|node| FollowerSample { node, ..FollowerSample::default() }).collect();
         of_replica(&ReplicaSample {
             voters: (1..=count).collect(),
             followers,
-            missing_voters: vec![2],
+            missing_voters: vec![(2, Reason::Disk)],
             ..ReplicaSample::default()
         })
     };
     assert_eq!(with_voters(3), [Kind::QuorumAtRisk]);
     assert_eq!(with_voters(5), []);
 
-    let awaits =
-        |voters, node| of_replica(&ReplicaSample { voters, missing_voters: vec![node], ..ReplicaSample::default() });
+    let awaits = |voters, node| {
+        of_replica(&ReplicaSample { voters, missing_voters: vec![(node, Reason::Data)], ..ReplicaSample::default() })
+    };
     assert_eq!(awaits(vec![1, 2], 3), [Kind::QuorumAtRisk], "a disk was replaced");
     assert_eq!(awaits(vec![1, 2, 3], 4), [], "a fourth node is added");
 }

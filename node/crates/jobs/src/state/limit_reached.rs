@@ -27,3 +27,18 @@ pub enum Limit {
     #[error("{}, the limit for the keys of a user without a share is {}", .usage.describe(.user), size::format(*.limit))]
     KeysWithoutShare { user: Name, usage: Box<Usage>, limit: u64 },
 }
+
+impl Limit {
+    /// Returns the user, if this limit is only that user's.
+    #[must_use]
+    pub fn user(&self) -> Option<&str> {
+        match self {
+            Limit::LiveJobs { .. } | Limit::WaitingJobs { .. } | Limit::LateEvents { .. } => None,
+            Limit::ShareOfJobs { user, .. }
+            | Limit::ShareOfMemory { user, .. }
+            | Limit::ShareForResults { user, .. }
+            | Limit::ShareOfRows { user, .. }
+            | Limit::KeysWithoutShare { user, .. } => Some(user.as_str()),
+        }
+    }
+}

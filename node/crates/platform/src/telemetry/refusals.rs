@@ -6,10 +6,13 @@ use std::{
 };
 
 use raftdeck_diagnosis::{Kind, credentials::Credentials, refusals::Refusals, replica::out_of_memory};
-use raftdeck_replica::group::Refused;
+use raftdeck_replica::group::{Full, Refused};
 use raftdeck_shared::wire::Problem;
 
 use crate::clock::wall_ms;
+
+/// The resource in the warning about a user whose requests are refused at its share.
+const SHARE: &str = "share";
 
 #[derive(Debug, Default)]
 pub struct RecentRefusals {
@@ -43,6 +46,12 @@ impl RecentRefusals {
         self.add(Kind::LimitReached.problem(0, format!("requests are refused: {why}")));
     }
 
+    /// Records that a user is at its share. That is a warning about the user, and no fault of a node.
+    pub fn share_reached(&self, user: &str, why: &str) {
+        let problem = Kind::NearLimit.problem(0, format!("requests are refused: {why}"));
+        self.add(Problem { user: user.to_owned(), resource: SHARE.to_owned(), ..problem });
+    }
+
     pub fn overloaded(&self) {
         self.add(Kind::Overloaded.problem(0, "overloaded: requests are refused by backpressure"));
     }
@@ -51,6 +60,10 @@ impl RecentRefusals {
     pub fn refused(&self, refused: &Refused, leads: bool) {
         match refused {
             Refused::Overloaded { .. } => self.overloaded(),
+            Refused::Full(Full::Jobs(limit)) => match limit.user() {
+                Some(user) => self.share_reached(user, &limit.to_string()),
+                None => self.limit_reached(&limit.to_string()),
+            },
             Refused::Full(why) => self.limit_reached(&why.to_string()),
             Refused::NoMemory(used, _) => self.add(out_of_memory(used.node.0)),
             Refused::OlderRelease(node) => {

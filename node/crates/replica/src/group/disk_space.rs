@@ -38,6 +38,10 @@ impl DiskSpaces {
         };
     }
 
+    pub(super) fn is_low(&self, node: NodeId) -> bool {
+        self.low.contains_key(&node)
+    }
+
     /// Returns why this leader refuses an operation that needs `percent` of the disk limit free, if it does.
     pub(super) fn refusal(&self, raft: &Raft, percent: u64) -> Option<Refused> {
         let members = raft.membership();

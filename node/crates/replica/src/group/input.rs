@@ -26,6 +26,8 @@ pub enum Input {
     Clock(NodeId, LogTime),
     /// The disk space of this node or of a peer that sent a message. `None` if the space is not low.
     DiskSpace(NodeId, Option<DiskSpace>),
+    /// Whether the certificate of this node, or of a peer that sent a message, has expired.
+    CertificateExpired(NodeId, bool),
     Message(Envelope),
     /// An operation to append to the log. If the call belongs to a session, it runs only once.
     Request(Ticket, Call),

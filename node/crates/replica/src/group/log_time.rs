@@ -281,8 +281,8 @@ impl LogClock {
         }
     }
 
-    /// Compares this node's clock with the others, at each tick.
-    pub(super) fn compare(&mut self, raft: &Raft, now: ReplicaTime) {
+    /// Compares this node's clock with the others, at each tick. `is_behind` says whether it is catching up.
+    pub(super) fn compare(&mut self, raft: &Raft, is_behind: bool, now: ReplicaTime) {
         let leads = raft.role() == RoleKind::Leader;
         let Some(leader) = raft.leader() else {
             return; // The last comparison holds until there is a leader.
@@ -300,6 +300,11 @@ impl LogClock {
             self.off_by_ms = 0;
             self.off_since_ms = None;
             self.has_handed_over_unconfirmed = false;
+            return;
+        }
+        // The leader's readings wait behind the entries that we lack, so they make our clock seem ahead.
+        if is_behind && ahead_ms > 0 {
+            self.off_since_ms.take_if(|_| self.off_by_ms == 0);
             return;
         }
         let since_ms = *self.off_since_ms.get_or_insert(now);

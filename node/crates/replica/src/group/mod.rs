@@ -11,6 +11,7 @@ mod effects;
 mod formats;
 mod guard;
 mod input;
+mod lag;
 mod log_codec;
 mod log_time;
 mod long_poll;

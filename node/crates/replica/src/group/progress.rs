@@ -13,7 +13,7 @@ const STALL_ELECTIONS: u64 = 2;
 
 /// A point in time. Unlike milliseconds, ticks exclude time when the process was suspended.
 #[derive(Clone, Copy, Debug, Default)]
-struct Moment {
+pub(super) struct Moment {
     tick: u64,
     ms: ReplicaTime,
 }
@@ -88,8 +88,21 @@ impl StallDetector {
 
     /// Returns how long a wait has lasted, if that is long enough to count as a stall.
     fn stalled_ms(&self, wait: &Wait) -> Option<Millis> {
-        let since = wait.since?;
-        let ms = self.now.ms - since.ms;
-        (ms >= STALL_MS && self.now.tick - since.tick >= STALL_ELECTIONS * self.election_ticks).then_some(ms)
+        wait.since.filter(|since| self.is_long_ago(*since)).map(|since| self.now.ms - since.ms)
+    }
+
+    /// Returns the time of the last tick.
+    pub(super) fn now(&self) -> Moment {
+        self.now
+    }
+
+    /// Returns whether a wait that began at `since` counts as a stall.
+    pub(super) fn is_long_ago(&self, since: Moment) -> bool {
+        self.now.ms - since.ms >= STALL_MS && self.now.tick - since.tick >= STALL_ELECTIONS * self.election_ticks
+    }
+
+    /// Returns whether less than an election timeout has passed.
+    pub(super) fn is_recent(&self, since: Moment) -> bool {
+        self.now.tick - since.tick < self.election_ticks
     }
 }

@@ -25,8 +25,9 @@ mod proposals;
 mod repeats;
 mod round;
 mod sharing;
+mod shortfall;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use raftdeck_raft::{
     Condition, Config, Database, Entry, Envelope, GroupId, Index, NodeId, Raft, Restart, Term, Witnessed, WriteSeq,
@@ -42,6 +43,7 @@ use super::{
     comparison::Comparison,
     disk_space::DiskSpaces,
     formats::{Formats, Support},
+    lag::Lag,
     log_time::LogClock,
     long_poll::LongPolls,
     membership,
@@ -111,6 +113,7 @@ pub struct Replica {
     handing_over_until_tick: u64,
     outage: Outage,
     progress: StallDetector,
+    lag: Lag,
     reads: Reads,
     changes: membership::Changes,
     quorum_guard: QuorumGuard,
@@ -119,6 +122,8 @@ pub struct Replica {
     compaction: LogCompaction,
     comparison: Comparison,
     disk_spaces: DiskSpaces,
+    /// The nodes that have said that their certificate has expired.
+    expired_certificates: BTreeSet<NodeId>,
     formats: Formats,
     memory_limits: MemoryLimits,
     guard: Guard,
@@ -138,6 +143,7 @@ impl Replica {
         let deposed_after_ticks = u64::from(config.heartbeat_ticks);
         let disk_spaces = DiskSpaces::new(config.election_ticks_max);
         let log_time = LogClock::new(machine.stamp_ms(), machine.stamp_offset_ms(), config.election_ticks_max);
+        let lag = Lag::new(&config);
         let mut raft = Raft::new(config, found);
         raft.set_origin(machine.service().placement.origin());
         Replica {
@@ -173,7 +179,9 @@ impl Replica {
             arrivals: sharing::Arrivals::default(),
             compaction,
             comparison: Comparison::default(),
+            lag,
             disk_spaces,
+            expired_certificates: BTreeSet::new(),
             formats: Formats::default(),
             memory_limits: MemoryLimits::default(),
             guard: Guard::default(),
@@ -187,6 +195,7 @@ impl Replica {
         std::mem::swap(&mut self.formats, &mut old.formats);
         std::mem::swap(&mut self.memory_limits, &mut old.memory_limits);
         std::mem::swap(&mut self.disk_spaces, &mut old.disk_spaces);
+        std::mem::swap(&mut self.expired_certificates, &mut old.expired_certificates);
         self.replaced = Some(Box::new(std::mem::take(&mut old.machine)));
         // What we witnessed belongs to our log, which may have been deleted for being wrong.
         if self.raft.log().last().0 > Index(0) {

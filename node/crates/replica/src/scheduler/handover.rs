@@ -21,7 +21,6 @@ const HANGING_MS: Millis = Millis(10_000);
 pub(super) struct Handover {
     pub(super) distance: Distance,
     pub(super) api_reach: ApiReach,
-    pub(super) has_expired_certificate: bool,
     /// The earliest time for the next transfer.
     not_before_ms: Uptime,
     /// The target of the last transfer.

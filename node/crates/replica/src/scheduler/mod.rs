@@ -281,11 +281,6 @@ impl Scheduler {
         self.cx.send(leader, &Message::ForwardFailed);
     }
 
-    /// Reports whether this node's certificate has expired, so that no client can connect.
-    pub fn set_certificate_expired(&mut self, is_expired: bool) {
-        self.handover.has_expired_certificate = is_expired;
-    }
-
     /// Reports that a peer has connected. `state_bytes` is the peer's memory for jobs and keys, or 0 if unknown.
     pub fn hello(&mut self, peer: NodeId, format: LogFormat, state_bytes: u64) {
         self.cx.replica.peer_reads(peer, format);

@@ -118,7 +118,7 @@ impl Scheduler {
             Some("its state database hangs")
         } else if !self.cx.disk.has_room_for(0) {
             Some("its disk is almost full")
-        } else if self.handover.has_expired_certificate {
+        } else if self.cx.replica.has_expired_certificate() {
             Some("its certificate has expired")
         } else if self.handover.distance.is_distant() {
             Some("its links to a majority are slow")

@@ -134,8 +134,8 @@ impl Cluster {
     }
 
     pub fn set_certificate_expired(&mut self, id: NodeId, is_expired: bool) {
-        if let Some(up) = self.up_mut(id) {
-            up.scheduler.set_certificate_expired(is_expired);
+        if let Some(node) = self.nodes.get_mut(&id) {
+            node.has_expired_certificate = is_expired;
         }
     }
 

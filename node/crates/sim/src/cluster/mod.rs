@@ -199,6 +199,7 @@ struct Node {
     /// Overrides the duration of a write.
     disk_us: Option<u64>,
     low_disk: Option<DiskSpace>,
+    has_expired_certificate: bool,
     clock: Clock,
     /// The data directory of a founding member; `None` for a node that joined later.
     bootstrapped: Option<StorageId>,
@@ -328,6 +329,7 @@ impl Cluster {
             disk_hangs: false,
             disk_us: None,
             low_disk: None,
+            has_expired_certificate: false,
             clock: Clock { tick_percent: 100, ahead_ms: 0 },
             bootstrapped: None,
             misread_byte: None,
@@ -372,9 +374,8 @@ impl Cluster {
                     watch.record_contact(&envelope, at);
                 }
                 let arrived = std::iter::once(*envelope).chain(self.take_arrivals(to));
-                let inputs = |message: Envelope| {
-                    self.clock_and_disk_inputs(message.from).into_iter().chain([Input::Message(message)])
-                };
+                let inputs =
+                    |message: Envelope| self.readings_of(message.from).into_iter().chain([Input::Message(message)]);
                 let round = arrived.flat_map(inputs).collect();
                 return self.handle(to, round);
             }
@@ -482,11 +483,12 @@ impl Cluster {
         self.nodes.get(&id).and_then(|n| n.up.as_ref()).is_some_and(|up| up.paused.is_some())
     }
 
-    /// Returns the inputs that accompany each message from a node: its wall clock, and whether it is low on disk space.
-    fn clock_and_disk_inputs(&self, id: NodeId) -> [Input; 2] {
+    /// Returns the inputs that accompany each message from a node: its wall clock, its disk and its certificate.
+    fn readings_of(&self, id: NodeId) -> [Input; 3] {
         [
             Input::Clock(id, LogTime(self.wall_ms(id))),
             Input::DiskSpace(id, Some(self.disk_space(id)).filter(DiskSpace::is_low)),
+            Input::CertificateExpired(id, self.nodes.get(&id).is_some_and(|node| node.has_expired_certificate)),
         ]
     }
 

@@ -38,7 +38,7 @@ impl Cluster {
 
     /// Passes inputs to a node and runs its scheduler. A paused node only queues them.
     pub(super) fn handle(&mut self, id: NodeId, inputs: Vec<Input>) -> Result<(), Violation> {
-        let own = self.clock_and_disk_inputs(id);
+        let own = self.readings_of(id);
         let Some(up) = self.up_mut(id) else { return Ok(()) };
         if let Some(waiting) = &mut up.paused {
             waiting.extend(inputs);

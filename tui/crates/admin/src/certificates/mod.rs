@@ -4,6 +4,7 @@
 //! certificate authority (CA) and the node and client certificates that the CA has signed.
 
 mod client;
+mod members;
 pub mod rows;
 
 use std::{
@@ -19,7 +20,6 @@ use raftdeck_shared::{
     cluster::{ClusterFile, NodeEntry},
     identity::{Identity, Owner, Role},
     issuer,
-    wire::UsersReply,
 };
 use raftdeck_text::{count, host, nearest::nearest};
 use serde::Serialize;
@@ -30,7 +30,7 @@ use crate::{
     connect::ClusterArgs,
     failure::Failure,
     launch::{
-        certificates::{CA_LIFETIME, CERTIFICATE_LIFETIME, CertificateAuthority, DAY, PendingCertificates},
+        certificates::{CA_LIFETIME, CERTIFICATE_LIFETIME, CertificateAuthority, DAY, PendingCertificates, pem},
         machines,
     },
     list::{Columns, column, table},
@@ -75,9 +75,12 @@ impl Change for Ca {
     type Plan = (CertificateStore, CaStep);
 
     async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
-        let store = CertificateStore::find(&context.cluster_args)?;
+        let mut store = CertificateStore::find(&context.cluster_args)?;
         if self.forget_old {
             let newest = CertificateAuthority::newest(&store.directory, &store.file.nodes)?;
+            if let Some(ca) = store.new_ca()? {
+                store.unasked = members::check_signed(context, &store, ca).await?;
+            }
             return Ok((store, CaStep::TrustOnly(newest)));
         }
         let existing = store.directory.join(AUTHORITIES);
@@ -182,8 +185,11 @@ impl Change for All {
     type Plan = (CertificateStore, PendingCertificates);
 
     async fn read(&self, context: &Context) -> Result<Self::Facts, Failure> {
-        let store = CertificateStore::find(&context.cluster_args)?;
+        let mut store = CertificateStore::find(&context.cluster_args)?;
         let pending = PendingCertificates::find(&store.directory, &store.file)?;
+        if !pending.files().is_empty() && store.directory.join(AUTHORITIES).exists() {
+            store = CertificateStore::with_ca(context).await?;
+        }
         Ok((store, pending))
     }
 
@@ -276,8 +282,8 @@ pub struct CertificateStore {
     directory: PathBuf,
     /// The certificates that were in the directory before the command ran.
     existing: Vec<ListedCertificate>,
-    /// Whether the directory has a CA that the running cluster does not trust.
-    has_unknown_ca: bool,
+    /// The members that could not be asked whether this step shuts them out.
+    unasked: Vec<String>,
 }
 
 impl CertificateStore {
@@ -286,25 +292,27 @@ impl CertificateStore {
         let file = ClusterFile::load(&path)?;
         let directory = file.tls.as_ref().map_or_else(|| path.with_file_name(DIRECTORY), |tls| tls.folder(&path));
         let existing = list_certificates(&directory).unwrap_or_default();
-        Ok(CertificateStore { path, file, directory, existing, has_unknown_ca: false })
+        Ok(CertificateStore { path, file, directory, existing, unasked: Vec::new() })
     }
 
-    /// Like [`CertificateStore::find`], but fails unless the directory has a CA that can sign.
+    /// Like [`CertificateStore::find`], but fails unless the directory has a CA that can sign, and that the nodes trust.
     async fn with_ca(context: &Context) -> Result<CertificateStore, Failure> {
         let mut store = CertificateStore::find(&context.cluster_args)?;
         CertificateAuthority::open(&store.directory)?.time_left()?;
-        let local_cas = &read_authorities(&store.directory.join(AUTHORITIES))?.roots;
-        // There are several CAs only during a rotation. Skip the check if the cluster is down, or too old to report its
-        // CAs.
-        if local_cas.len() > 1
-            && let Some(cluster) = client::connect(context, &store)
-            && let Ok(UsersReply { trusted_issuers, .. }) = cluster.client.users(cluster.timeout).await
-            && !trusted_issuers.is_empty()
-        {
-            store.has_unknown_ca =
-                local_cas.iter().any(|ca| !trusted_issuers.contains(&issuer::id(&store.file.cluster_id, ca)));
+        if let Some(ca) = store.new_ca()? {
+            store.unasked = members::check_trusted(context, &store, ca).await?;
         }
         Ok(store)
+    }
+
+    /// Returns the id of the newest CA during a rotation, which is when the directory has several.
+    fn new_ca(&self) -> Result<Option<u32>, String> {
+        let path = self.directory.join(AUTHORITIES);
+        let trusted = read_authorities(&path)?;
+        let newest = CertificateAuthority::newest_certificate(&self.directory)?;
+        let position = read_certificates(&path)?.iter().position(|ca| pem("CERTIFICATE", ca) == newest);
+        let ca = position.filter(|_| trusted.roots.len() > 1).map(|position| &trusted.roots[position]);
+        Ok(ca.map(|ca| issuer::id(&self.file.cluster_id, ca)))
     }
 
     /// Builds the preview. Given a file name, `is_replaced` says whether the command overwrites that certificate.
@@ -317,10 +325,11 @@ impl CertificateStore {
             now,
             after,
         );
-        if self.has_unknown_ca {
-            preview.warnings.push(format!(
-                "the leader does not trust the new CA yet, and refuses its certificates until it has this {AUTHORITIES}"
-            ));
+        if !self.unasked.is_empty() {
+            let nodes = self.unasked.join(", ");
+            preview
+                .warnings
+                .push(format!("{nodes} could not be asked, and will be shut out without the files of the last step"));
         }
         preview
     }

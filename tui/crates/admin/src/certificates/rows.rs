@@ -8,7 +8,7 @@ use std::{
 
 use raftdeck_shared::{
     certificate::{AUTHORITIES, chain_expires, expires, read_authorities, read_certificates},
-    identity::{Identity, Owner, has_all_keys},
+    identity::{Identity, Owner},
     issuer,
     wire::ClientCertificate,
 };
@@ -55,6 +55,7 @@ impl ListedCertificate {
 /// Lists the certificates in a directory, followed by the replaced client certificates that are still valid.
 pub fn list_certificates(directory: &Path) -> Result<Vec<ListedCertificate>, String> {
     let mut all = Vec::new();
+    let roots = read_certificates(&directory.join(AUTHORITIES)).unwrap_or_default();
     let mut replaced = certificate_paths(&directory.join(REPLACED)).unwrap_or_default();
     replaced.retain(|path| valid_client(directory, path).is_some());
     for path in certificate_paths(directory)?.into_iter().chain(replaced) {
@@ -74,9 +75,10 @@ pub fn list_certificates(directory: &Path) -> Result<Vec<ListedCertificate>, Str
         for certificate in chain.iter().take(if is_ca { usize::MAX } else { 1 }) {
             let (owner, expires) = match is_ca {
                 true => ("authority".to_owned(), expires(certificate)),
-                false => {
-                    (Identity::of(certificate).map_or_else(|why| why, |owner| owner.to_string()), chain_expires(&chain))
-                }
+                false => (
+                    Identity::of(certificate).map_or_else(|why| why, |owner| owner.to_string()),
+                    chain_expires(&chain, &roots),
+                ),
             };
             let expires = expires.map_err(|why| format!("{}: {why}", path.display()))?;
             let days = days(expires.duration_since(SystemTime::now()).unwrap_or_default());
@@ -108,7 +110,8 @@ pub(crate) fn valid_client(directory: &Path, path: &Path) -> Option<ValidClient>
     let trusted = read_authorities(&directory.join(AUTHORITIES)).ok()?;
     let issuer = issuer::find(&identity.cluster, &chain, &trusted)?;
     let expires_ms = ms(expires(&chain[0]).ok()?.duration_since(UNIX_EPOCH).ok()?);
-    let celery_keys_only = !has_all_keys(&chain[0]);
+    // Only the cluster knows whether an application has kept all keys.
+    let celery_keys_only = raftdeck_users::Grant::of(role).opens_keys_to_application();
     let record = ClientCertificate { name, role: role.to_string(), expires_ms, issuer, celery_keys_only };
     Some(ValidClient { cluster_id: identity.cluster, record })
 }

@@ -104,6 +104,9 @@ struct Quorum {
     /// True if the leader reaches all voters, but the others could not carry on without one of them.
     #[serde(skip)]
     has_weak_links: bool,
+    /// The voters that are connected, but could not help to commit a submit.
+    #[serde(skip)]
+    shortfalls: Option<String>,
 }
 
 #[derive(Debug, Default, Args)]
@@ -167,7 +170,10 @@ fn report(snapshot: &Snapshot) -> Report {
             up: votes.have,
             ok: votes.is_majority(),
             voters: health.first().network.seats(votes),
-            has_weak_links: votes.have > votes.needed() && !health.first().network.has_spare_vote(),
+            has_weak_links: votes.have > votes.needed()
+                && !health.first().network.has_spare_vote()
+                && health.first().network.short_voters().next().is_none(),
+            shortfalls: snapshot.shortfalls(health),
         },
         commit_p50_ms: leader.and_then(|status| Some(micros_to_ms(status.commit_latency?.p50_us))),
         commit_p99_ms: leader.and_then(|status| Some(micros_to_ms(status.commit_latency?.p99_us))),
@@ -209,13 +215,14 @@ impl Report {
             Some(leader) => format!("leader {leader} in term {}", self.term),
             None => format!("no leader (term {})", self.term),
         };
-        let Quorum { needed, up, ok, voters, has_weak_links } = self.quorum;
+        let Quorum { needed, up, ok, voters, has_weak_links, ref shortfalls } = self.quorum;
         let quorum = if ok && has_weak_links {
             format!(
                 "quorum: only {needed} of {voters} voters are sure to reach each other, so one more failure may stop it"
             )
         } else if ok {
-            format!("quorum: {up} of {voters} voters")
+            let but = shortfalls.as_ref().map(|text| format!(", but {text}")).unwrap_or_default();
+            format!("quorum: {up} of {voters} voters{but}")
         } else if self.problems.iter().any(|finding| finding.kind == Kind::Cause(ProblemCause::AwaitsFounder)) {
             "NO QUORUM: the first election has not been held".to_owned()
         } else {

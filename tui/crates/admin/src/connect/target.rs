@@ -134,10 +134,15 @@ impl ClusterArgs {
     }
 
     /// Returns true if the options or the environment provide a certificate or a token.
-    fn names_credentials(&self) -> bool {
+    pub(crate) fn names_credentials(&self) -> bool {
         let is_in_environment =
             self.credential_var("RAFTDECK_CERT").is_some() || self.credential_var("RAFTDECK_TOKEN").is_some();
         self.cert.is_some() || self.token_file.is_some() || is_in_environment
+    }
+
+    /// Returns the certificate that the options or the environment name.
+    pub fn certificate(&self) -> Option<PathBuf> {
+        self.cert.clone().or_else(|| self.credential_var("RAFTDECK_CERT").map(PathBuf::from))
     }
 
     fn credential_var(&self, name: &str) -> Option<String> {
@@ -244,9 +249,7 @@ impl Target {
             target.flags.extend(["--ca".to_owned(), absolute_text(&authorities)]);
         } else if cluster_args.ca.is_some() {
             return Err(Failure::Usage("--ca needs a token in RAFTDECK_TOKEN or --token-file".into()));
-        } else if let Some(path) =
-            cluster_args.cert.clone().or_else(|| cluster_args.credential_var("RAFTDECK_CERT").map(PathBuf::from))
-        {
+        } else if let Some(path) = cluster_args.certificate() {
             credentials = Credentials::load(&Files::beside(&path));
             target.flags.extend(["--cert".to_owned(), absolute_text(&path)]);
         } else if target.has_tls() && cluster_args.is_empty_var("RAFTDECK_CERT") {

@@ -263,7 +263,7 @@ pub(super) fn preview(cluster: &Snapshot, prompt: String, faults: &Faults) -> Pr
     Preview {
         note: describe_client_impact(cluster, faults, &after),
         warnings: Vec::from_iter(cluster.quorum_warning(&cause, &after)),
-        loses_quorum: !after.has_quorum(),
+        loses_quorum: !after.has_quorum() || cluster.health.groups().iter().any(|group| group.loses_submits(&after)),
         hits_leader: cluster.health.groups().iter().any(|group| group.loses_leader(&after)),
         ..Preview::new(prompt, cluster.quorum(), cluster.describe_quorum(&after))
     }
@@ -272,6 +272,9 @@ pub(super) fn preview(cluster: &Snapshot, prompt: String, faults: &Faults) -> Pr
 /// Describes how the faults will affect clients.
 fn describe_client_impact(cluster: &Snapshot, faults: &Faults, after: &Health) -> String {
     let election_time = if cluster.health.election_timeout_ms() < 1_000 { "usually < 1 s" } else { "some seconds" };
+    if after.has_quorum() && !after.takes_submits() {
+        return "Submits fail until enough of the other nodes can take them.".into();
+    }
     let electing = cluster.group_names(|group| group.loses_leader(after));
     if after.has_several_groups() {
         return match electing {

@@ -126,14 +126,18 @@ impl CertificateAuthority {
         Err(path_error(&path, &format!("it is the key of no certificate in {}", authorities.display())))
     }
 
-    /// Returns the signing CA in PEM, or the first CA if there is no key. Fails if a node still depends on another CA.
+    /// Returns the signing CA in PEM, or the first CA if there is no key.
+    pub(crate) fn newest_certificate(directory: &Path) -> Result<String, String> {
+        if directory.join(AUTHORITY_KEY).exists() {
+            return Ok(CertificateAuthority::open(directory)?.certificate_pem);
+        }
+        Ok(pem("CERTIFICATE", &read_certificates(&directory.join(AUTHORITIES))?[0]))
+    }
+
+    /// Like [`CertificateAuthority::newest_certificate`], but fails if a node still depends on another CA.
     pub fn newest(directory: &Path, nodes: &[NodeEntry]) -> Result<String, String> {
         let path = directory.join(AUTHORITIES);
-        let kept = if directory.join(AUTHORITY_KEY).exists() {
-            CertificateAuthority::open(directory)?.certificate_pem
-        } else {
-            pem("CERTIFICATE", &read_certificates(&path)?[0])
-        };
+        let kept = CertificateAuthority::newest_certificate(directory)?;
         // Check that every node certificate that is valid now would still be valid if we trusted only this CA.
         let temp_file = tempfile::NamedTempFile::new_in(directory).map_err(|e| path_error(directory, &e))?;
         fs::write(&temp_file, &kept).map_err(|e| path_error(directory, &e))?;
@@ -425,7 +429,7 @@ fn params(name: &str, lifetime: Duration) -> Result<CertificateParams, String> {
     Ok(params)
 }
 
-fn pem(what: &str, bytes: &[u8]) -> String {
+pub(crate) fn pem(what: &str, bytes: &[u8]) -> String {
     let text = BASE64_STANDARD.encode(bytes);
     let lines = text.as_bytes().chunks(64).map(|line| String::from_utf8_lossy(line) + "\n");
     format!("-----BEGIN {what}-----\n{}-----END {what}-----\n", lines.collect::<String>())

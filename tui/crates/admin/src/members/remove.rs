@@ -136,11 +136,15 @@ impl Change for Remove {
         let stops = if cluster.is_local { " Its process will stop; its data is kept." } else { "" };
         let mut preview =
             Preview::new(format!("Remove {name} from the cluster?{stops}"), cluster.quorum(), cluster.quorum());
+        let after = cluster.health.after(&[Disruption::RemoveVoter(removal.id)]);
         if !cluster.health.has_several_groups() {
-            preview.after = cluster.describe_quorum(&cluster.health.after(&[Disruption::RemoveVoter(removal.id)]));
+            preview.after = cluster.describe_quorum(&after);
             preview.hits_leader = removal.leads;
         }
-        preview.loses_quorum = matches!(removal.departure, Departure::LosesQuorum(_));
+        let stops_submits = matches!(removal.departure, Departure::KeepsQuorum)
+            && cluster.health.groups().iter().any(|group| group.loses_submits(&after));
+        let shortfalls = cluster.shortfalls(&after).filter(|_| stops_submits);
+        preview.loses_quorum = shortfalls.is_some() || matches!(removal.departure, Departure::LosesQuorum(_));
         preview.note = match &removal.departure {
             Departure::LosesQuorum(voters) if !self.force => {
                 return Err(format!("removing {name} would leave {voters}; --force removes it anyway").into());
@@ -149,6 +153,16 @@ impl Change for Remove {
                 return Err(format!("{why}, or use --force if it is lost for good").into());
             }
             Departure::AlreadyRemoved => "It is no longer a member, but the cluster file still lists it.".into(),
+            Departure::KeepsQuorum if shortfalls.is_some() => {
+                let why = shortfalls.unwrap_or_default();
+                if !self.force {
+                    return Err(format!(
+                        "removing {name} would stop submits, because {why}; --force removes it anyway"
+                    )
+                    .into());
+                }
+                format!("Submits will fail, because {why}.")
+            }
             Departure::KeepsQuorum if removal.leads => {
                 format!("{name} is the leader: it hands over when its removal is committed.")
             }

@@ -270,12 +270,11 @@ async fn wait_for_next_node<'a>(
             return Ok(PollResult::NotYet("no node answers, so it is unknown which one can be stopped safely".into()));
         }
         match next_restart(&remaining, restarted, &down, &groups) {
-            // Ready followers can reach their leader, but they may not reach each other once this node is down.
+            // Ready followers have the leader's log, but they may be low on disk space, or may not reach each other.
             RestartStep::Restart(node) if !down.contains(&node) && health.needs(node) => {
-                Ok(PollResult::NotYet(format!(
-                    "{} cannot be stopped: a fault or a broken link leaves the others no quorum",
-                    snapshot.name(node)
-                )))
+                let why = snapshot.shortfalls(health);
+                let why = why.as_deref().unwrap_or("a fault or a broken link leaves the others no quorum");
+                Ok(PollResult::NotYet(format!("{} cannot be stopped: {why}", snapshot.name(node))))
             }
             RestartStep::Restart(node) => Ok(PollResult::Done(directory.file.by_id(node))),
             RestartStep::Done => Ok(PollResult::Done(None)),

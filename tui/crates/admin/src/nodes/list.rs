@@ -11,7 +11,7 @@ use raftdeck_shared::{
     describe,
     ids::{GroupId, NodeId},
     plain::plain,
-    wire::{DiskSpace, MB, Memory},
+    wire::{DiskSpace, MB, Memory, shortfall::Reason},
 };
 use raftdeck_text::tone::Tone;
 use serde::Serialize;
@@ -37,6 +37,7 @@ impl Resource for Nodes {
     const COLUMNS: Columns = &[
         column("node", 0),
         column("state", 0),
+        column("safe to stop", 1),
         column("api", 1),
         column("peer", 7),
         column("version", 2),
@@ -78,6 +79,8 @@ pub(crate) struct Listed {
     shown_role: &'static str,
     role: Option<&'static str>,
     standing: Option<&'static str>,
+    /// Whether submits would still succeed without this node.
+    safe_to_stop: bool,
     term: Option<u64>,
     leader: Option<String>,
     last: Option<u64>,
@@ -108,6 +111,7 @@ impl Listed {
             shown_role: status.map_or("down", |s| group.role_of(s)),
             role: status.map(|s| describe::role(s.role())),
             standing: status.and_then(|s| group.standings.get(&s.id()).copied()).map(describe::standing),
+            safe_to_stop: node.id.is_some_and(|id| snapshot.health.is_safe_to_stop(id)),
             term: status.map(|s| s.term),
             leader: status.filter(|s| s.leader != 0).map(|s| snapshot.name(NodeId(s.leader))),
             last: status.map(|s| s.last),
@@ -160,10 +164,15 @@ pub fn row(snapshot: &Snapshot, node: &Node, findings: &[Finding]) -> Row {
     let is_draining = status.draining.contains(&status.node);
     let groups = snapshot.health.groups().iter().filter(|group| status.groups.is_empty() || group.uses(status.id()));
     let lacking = groups.filter_map(|group| group.lacking_standing(status.id())).max();
+    let mut networks = snapshot.health.groups().iter().map(|group| &group.network);
+    let is_behind = networks.any(|network| network.short_voters().any(|short| short == (status.id(), Reason::Behind)));
+    let (safe, safe_tone) =
+        if snapshot.health.is_safe_to_stop(status.id()) { ("yes", Tone::Plain) } else { ("no", Tone::Warn) };
     // `status.groups` is empty in a single-group cluster. Only then does a node have a single Raft role to show.
     let (state, tone) = match lacking {
         _ if is_frozen(status) => ("frozen", Tone::Warn),
         Some(standing) => (describe::standing(standing), Tone::Warn),
+        None if is_behind => ("catching up", Tone::Warn),
         None if snapshot.is_drained(node.id) => ("drained", Tone::Dim),
         None if is_draining => ("draining", Tone::Warn),
         None if !status.faults.is_empty() => ("has faults", Tone::Warn),
@@ -180,6 +189,7 @@ pub fn row(snapshot: &Snapshot, node: &Node, findings: &[Finding]) -> Row {
     let own = findings.iter().filter(|finding| finding.object == Object::Node(node.name.clone()));
     let problems = Vec::from_iter(own.map(|finding| format!("{}; {}", finding.detail, finding.remedy())));
     row.toned("state", state, tone)
+        .toned("safe to stop", safe, safe_tone)
         .field("api", &*node.api)
         .field("peer", node.peer.as_deref())
         .field("version", &*status.version)

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use raftdeck_diagnosis::{Kind, Remedy};
+use raftdeck_diagnosis::{Kind, Remedy, replica::at_risk};
 use raftdeck_shared::{
     ids::GroupId,
     wire::{LinkState, ProblemCause, Standing},
@@ -102,9 +102,13 @@ pub(super) fn add(
     for group in groups.iter().filter(|group| group.state.can_commit() && !group.network.has_spare_vote()) {
         let missing: Nodes =
             &(&group.network.voters.all() | &group.network.awaited) - &group.network.best_connected_voters();
-        if let Some(node) = missing.first() {
-            let at_risk = finding(Kind::QuorumAtRisk, node.0, "one more failure loses the quorum");
-            merge(findings, Finding { groups: shown_id(group).into_iter().collect(), ..at_risk });
+        // If submits are refused already, another problem says so.
+        let short = group.network.short_voters().next().filter(|_| group.network.takes_submits());
+        if let Some((node, why)) =
+            missing.first().map(|node| (*node, None)).or(short.map(|(node, why)| (node, Some(why))))
+        {
+            let warning = finding(Kind::QuorumAtRisk, node.0, &at_risk(why));
+            merge(findings, Finding { groups: shown_id(group).into_iter().collect(), ..warning });
         }
     }
 }

@@ -9,12 +9,12 @@ use raftdeck_diagnosis::commits;
 use raftdeck_shared::{
     describe,
     ids::{GroupId, NodeId},
-    wire::{GroupStatus, NodeStatus, Role, Standing},
+    wire::{GroupStatus, NodeStatus, Role, Standing, shortfall::Reason},
 };
 
 use super::{
     leader,
-    quorum::{Network, Nodes, VoteCount, Voters, is_frozen, stalled},
+    quorum::{Network, Nodes, VoteCount, Voters, is_frozen, silent_peers, stalled},
     reports::{Replica, Reports},
 };
 
@@ -147,6 +147,7 @@ impl Group {
         let running = all.iter().filter(|replica| !replica.is_frozen && !replica.is_halted(log));
         let running = Vec::from_iter(running.filter(takes_part));
         let leader = leader::find(reports, &running, &network);
+        network.shortfalls = shortfalls(&all, log, leader.map(|leader| leader.node));
         let highest_term = running.iter().map(|replica| replica.summary.term).max().unwrap_or(log.term);
 
         // A replica is missing unless it answers, stores entries, and follows the leader if there is one.
@@ -247,6 +248,36 @@ fn resyncing(all: &[Replica<'_>], log: &GroupStatus, network: &Network) -> Nodes
         }
     }
     resyncing
+}
+
+/// Returns what each replica says of itself, and what the leader says of its followers.
+fn shortfalls(all: &[Replica<'_>], log: &GroupStatus, leader: Option<NodeId>) -> BTreeMap<NodeId, Reason> {
+    // A replica that has just found its leader does not know yet that it has the whole log.
+    let has_whole_log = |GroupStatus { commit, last, last_term, .. }: &GroupStatus| {
+        *commit >= log.commit || (*last_term == log.last_term && *last >= log.commit)
+    };
+    let mut shortfalls = BTreeMap::new();
+    // A hung process keeps its connections, and takes some seconds to count as stalled.
+    let timeout_ms = all.iter().map(|replica| replica.report.status.election_timeout_ms).max().unwrap_or(0);
+    if let Some(leader) = all.iter().find(|replica| Some(replica.node) == leader) {
+        let silent = silent_peers(leader.report.status, timeout_ms);
+        let hung = silent.filter(|node| all.iter().all(|replica| replica.node != *node));
+        shortfalls.extend(hung.map(|node| (node, Reason::Stalled)));
+    }
+    for Replica { node, summary, .. } in all {
+        for shortfall in summary.shortfalls.iter().filter(|it| it.node == node.0 || leader == Some(*node)) {
+            let counts = match shortfall.reason() {
+                _ if shortfall.node != node.0 => true,
+                Reason::Behind => leader.is_some() && !has_whole_log(summary),
+                Reason::Data => false, // `resyncing` knows that there is no data to lack before the first commit.
+                _ => true,
+            };
+            if counts {
+                shortfalls.insert(NodeId(shortfall.node), shortfall.reason());
+            }
+        }
+    }
+    shortfalls
 }
 
 /// Corrects what a replica says of itself by the newest log, which it may not have received yet.

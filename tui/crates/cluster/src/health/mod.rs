@@ -134,11 +134,21 @@ impl Health {
         after
     }
 
-    /// Whether a group would lose its quorum if a node stopped.
+    /// Whether submits succeed now, and would still succeed without this node, in every group.
+    pub fn is_safe_to_stop(&self, node: NodeId) -> bool {
+        self.can_commit() && self.after(&[Disruption::Stop(node)]).takes_submits()
+    }
+
+    /// Whether every group has enough voters to commit a submit, if need be after an election.
+    pub fn takes_submits(&self) -> bool {
+        self.groups.iter().all(|group| group.network.takes_submits())
+    }
+
+    /// Whether stopping a node would make one of its groups worse off: without its quorum, or without submits.
     pub fn needs(&self, node: NodeId) -> bool {
         let after = self.after(&[Disruption::Stop(node)]);
-        let mut groups = self.groups.iter();
-        self.is_up(node) && groups.any(|group| group.network.voters.contains(node) && group.loses_quorum(&after))
+        let mut own = self.groups.iter().filter(|group| group.network.voters.contains(node));
+        self.is_up(node) && own.any(|group| group.loses_quorum(&after) || group.loses_submits(&after))
     }
 }
 
@@ -146,6 +156,11 @@ impl Group {
     /// Whether this group has a quorum now, and none after a disruption.
     pub fn loses_quorum(&self, after: &Health) -> bool {
         self.has_quorum() && !after.group(self.id).is_some_and(Group::has_quorum)
+    }
+
+    /// Whether this group takes submits now, and none after a disruption.
+    pub fn loses_submits(&self, after: &Health) -> bool {
+        self.network.takes_submits() && !after.group(self.id).is_some_and(|group| group.network.takes_submits())
     }
 
     /// Whether this group has a leader now, and none after a disruption.
@@ -171,6 +186,8 @@ fn assume_worst(network: &mut Network, at: NodeId, fault: &Fault, timeout_ms: u6
     }
 }
 
+#[cfg(test)]
+mod safe_to_stop;
 #[cfg(test)]
 mod simulated;
 #[cfg(test)]

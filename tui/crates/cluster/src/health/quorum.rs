@@ -6,16 +6,19 @@
 //!
 //! During a membership change, a leader needs a majority of both the old voters and the new voters.
 //!
+//! A quorum is enough for an election. A submit needs a majority that also has no *shortfall*, such as a long backlog
+//! or a full disk. Whether a node is safe to stop goes by submits.
+//!
 //! Invariants, for every network:
 //! - removing a node or a link never creates a quorum;
 //! - at most one of several disjoint sides has a quorum.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use raftdeck_diagnosis::links::{active_faults, broken_links};
 use raftdeck_shared::{
     ids::NodeId,
-    wire::{LinkState, NodeStatus, fault_spec::Fault},
+    wire::{LinkState, NodeStatus, fault_spec::Fault, shortfall::Reason},
 };
 
 /// A disk write this slow counts as hanging, since no client would wait for it.
@@ -112,6 +115,13 @@ pub fn hears(status: &NodeStatus, node: u64) -> bool {
     peer.and_then(|peer| peer.heard_ms).is_some_and(|ms| ms < status.election_timeout_ms.max(CONTACT_TIMEOUT_MS))
 }
 
+/// Returns the peers whose links are up, but that have sent the reporting node nothing for longer than `timeout_ms`.
+pub(crate) fn silent_peers(status: &NodeStatus, timeout_ms: u64) -> impl Iterator<Item = NodeId> {
+    let is_silent = move |heard_ms: u64| heard_ms > timeout_ms.max(CONTACT_TIMEOUT_MS);
+    let connected = status.peers.iter().filter(|peer| peer.link() == LinkState::Up);
+    connected.filter(move |peer| peer.heard_ms.is_some_and(is_silent)).map(|peer| NodeId(peer.node))
+}
+
 /// Returns the nodes in `reported` that are really stalled. A peer whose link is down only seems stalled, so we leave
 /// it out.
 pub(crate) fn stalled(status: &NodeStatus, reported: &[u64]) -> impl Iterator<Item = NodeId> {
@@ -139,6 +149,8 @@ pub struct Network {
     pub awaited: Nodes,
     /// Nodes that are connected but do not store entries. A stalled leader can still commit with the other nodes.
     pub stalled: Nodes,
+    /// Nodes that could not help to commit a submit, although they may vote.
+    pub shortfalls: BTreeMap<NodeId, Reason>,
     /// The broken links, each with the smaller node id first.
     cuts: BTreeSet<(NodeId, NodeId)>,
 }
@@ -232,9 +244,27 @@ impl Network {
         if sides.len() > 1 { sides } else { Vec::new() }
     }
 
-    /// Returns true if the quorum would survive the loss of any one more node.
+    /// Returns how many more voters could help to commit a submit than it needs, or `None` if there are too few.
+    pub fn spare_votes(&self) -> Option<usize> {
+        let helps = |leader, voter| self.reaches(leader, voter) && !self.shortfalls.contains_key(&voter);
+        let margins =
+            self.voters.all().into_iter().map(|leader| self.voters.count(|voter| helps(leader, voter)).margin());
+        usize::try_from(margins.max()?).ok()
+    }
+
+    /// Returns true if a submit would succeed, if need be after an election.
+    pub fn takes_submits(&self) -> bool {
+        self.spare_votes().is_some()
+    }
+
+    /// Returns true if submits would survive the loss of any one more node.
     pub fn has_spare_vote(&self) -> bool {
-        self.has_quorum() && self.voters.all().into_iter().all(|node| self.without(node).has_quorum())
+        self.takes_submits() && self.voters.all().into_iter().all(|node| self.without(node).takes_submits())
+    }
+
+    /// Returns the connected voters that have a shortfall.
+    pub fn short_voters(&self) -> impl Iterator<Item = (NodeId, Reason)> {
+        self.best_connected_voters().into_iter().filter_map(|node| Some((node, *self.shortfalls.get(&node)?)))
     }
 
     pub fn down(&self) -> Nodes {

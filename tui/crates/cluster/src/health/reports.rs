@@ -149,6 +149,7 @@ pub fn selected_replica(status: &NodeStatus) -> GroupStatus {
         generation: status.generation,
         second_copy: status.second_copy,
         stalled_nodes: status.stalled_nodes.clone(),
+        shortfalls: status.shortfalls.clone(),
         commit_stalled_ms: status.commit_stalled_ms,
         ..GroupStatus::default()
     }

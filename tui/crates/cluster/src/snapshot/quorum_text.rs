@@ -1,5 +1,9 @@
 //! Describes the present or predicted quorum of a cluster, for previews and replies.
 
+use std::collections::BTreeMap;
+
+use raftdeck_shared::describe;
+
 use super::Snapshot;
 use crate::health::{
     Health,
@@ -33,11 +37,22 @@ impl Snapshot {
         }
     }
 
-    /// Returns a warning if a plan would cost any group its quorum. `cause` is the subject of the sentence.
+    /// Returns a warning if a plan would cost any group its quorum or its submits. `cause` is the subject of the
+    /// sentence.
     pub fn quorum_warning(&self, cause: &str, after: &Health) -> Option<String> {
-        let groups = self.group_names(|group| group.loses_quorum(after))?;
-        let affected = if after.has_several_groups() { &groups } else { "the cluster" };
-        Some(format!("{cause} leaves {affected} without a quorum"))
+        let affected = |groups: String| if after.has_several_groups() { groups } else { "the cluster".to_owned() };
+        if let Some(groups) = self.group_names(|group| group.loses_quorum(after)) {
+            return Some(format!("{cause} leaves {} without a quorum", affected(groups)));
+        }
+        let groups = self.group_names(|group| group.loses_submits(after))?;
+        Some(format!("{cause} stops submits to {}, because {}", affected(groups), self.shortfalls(after)?))
+    }
+
+    /// Says which voters are connected, but could not help to commit a submit, as in "n3 is catching up".
+    pub fn shortfalls(&self, health: &Health) -> Option<String> {
+        let short = BTreeMap::from_iter(health.groups().iter().flat_map(|group| group.network.short_voters()));
+        let parts = short.into_iter().map(|(node, why)| format!("{} {}", self.name(node), describe::shortfall(why)));
+        Some(Vec::from_iter(parts).join(", and ")).filter(|text| !text.is_empty())
     }
 
     /// Says which voters are connected, whether they are enough, and which are missing.
@@ -59,6 +74,9 @@ impl Snapshot {
             if !nodes.is_empty() {
                 line.push_str(&format!("; {} {what}", self.names(&nodes, " ")));
             }
+        }
+        for (node, why) in network.short_voters() {
+            line.push_str(&format!("; {} {}", self.name(node), describe::shortfall(why)));
         }
         line
     }

@@ -10,6 +10,7 @@ use crate::group::{
     Call, Command, GroupOp, bootstrap,
     effects::{Effects, Refused},
     input::{Input, Ticket, Waiting},
+    lag::Heard,
 };
 
 impl Replica {
@@ -35,12 +36,16 @@ impl Replica {
             match input {
                 Input::Clock(node, unix_ms) => self.log_time.record_reading(node, unix_ms, now),
                 Input::DiskSpace(node, low) => self.disk_spaces.record(node, low),
+                Input::CertificateExpired(node, true) => _ = self.expired_certificates.insert(node),
+                Input::CertificateExpired(node, false) => _ = self.expired_certificates.remove(&node),
                 Input::SkippedTicks(count) => self.skip_ticks(count, &mut is_gone),
                 Input::Tick => {
                     self.ticks += 1;
                     self.compare_clocks(now);
                     self.raft.tick();
                     self.progress.tick(&self.raft, now);
+                    self.lag.update_followers(&self.raft, &self.progress);
+                    self.lag.update_own(&self.raft, &self.progress);
                     // Adding up the memory of all tables would be most of the cost of a tick.
                     if self.compaction.excess_bytes(&self.raft) > 0 || self.raft.log().archive().count() > 0 {
                         let free_bytes = self.free_bytes();
@@ -78,6 +83,7 @@ impl Replica {
                 Input::Slept => {
                     self.log_time.forget(|_| true);
                     self.raft.resumed_after_pause();
+                    self.lag.update_own(&self.raft, &self.progress);
                 }
                 Input::Read(ticket) => self.reads.begin(&mut self.raft, ticket, &mut effects.answers),
                 Input::Transfer(ticket, target) => {
@@ -143,6 +149,7 @@ impl Replica {
         // Append the proposals, then apply whatever has been committed.
         self.propose(proposals, now, &mut effects);
         self.execute(&mut effects);
+        self.lag.update_own(&self.raft, &self.progress);
         self.log_time.set_offset(self.machine.stamp_offset_ms());
         if self.machine.stamp_ms() != stamp_ms {
             self.log_time.applied(self.machine.stamp_ms(), self.raft.role() == RoleKind::Leader, now);
@@ -207,10 +214,16 @@ impl Replica {
         let is_related = envelope.origin == own || envelope.origin.generation > own.generation;
         let sender = (envelope.from, envelope.storage);
         let state = if is_related { state_hash_in(&envelope.body) } else { None };
-        let is_from_leader = matches!(envelope.body, Body::Append(_) | Body::Heartbeat { .. });
+        let heard = Heard::of(&envelope.body);
+        let term = envelope.term;
         self.raft.receive(envelope);
-        if is_from_leader && self.raft.leader() == Some(sender.0) {
+        if let Some(heard) = heard
+            && self.raft.leader() == Some(sender.0)
+        {
             self.outage.record_leader_contact(now);
+            if term == self.raft.term() {
+                self.lag.hear_leader(heard, self.ticks);
+            }
         }
         if let Some(hash) = state
             && self.comparison.hash_received(sender, hash, &mut self.raft, &self.machine)
@@ -222,7 +235,7 @@ impl Replica {
     /// Lets another node lead if this node's clock is off.
     fn compare_clocks(&mut self, now: ReplicaTime) {
         self.log_time.count_ticks(1);
-        self.log_time.compare(&self.raft, now);
+        self.log_time.compare(&self.raft, self.lag.is_behind(&self.raft, self.raft.id()), now);
         self.raft.let_others_campaign(self.log_time.should_delay_campaign());
         if let Some(successor) = self.log_time.successor(&self.raft, now) {
             self.changes.hand_over(&mut self.raft, successor);

@@ -172,11 +172,11 @@ fn status_has_exact_json_with_nulls_for_a_node_that_is_down() {
     assert_eq!(
         serde_json::to_string(&report).unwrap(),
         concat!(
-            r#"{"nodes":[{"id":"n1","name":"n1","api":"127.0.0.1:7101","peer":"127.0.0.1:7201","pid":101,"up":true,"role":"leader","standing":"voter","#,
+            r#"{"nodes":[{"id":"n1","name":"n1","api":"127.0.0.1:7101","peer":"127.0.0.1:7201","pid":101,"up":true,"role":"leader","standing":"voter","safe_to_stop":false,"#,
             r#""term":4,"leader":"n1","last":9,"commit":8,"applied":7,"state_hash":"00000000000000ab","version":"","certificate_expires_ms":null,"needs_restart":[],"clock_ahead_ms":0,"memory":null,"disk_space":null,"fsync_p50_ms":null,"fsync_p99_ms":null},"#,
-            r#"{"id":"n2","name":"n2","api":"127.0.0.1:7102","peer":"127.0.0.1:7202","pid":102,"up":true,"role":"follower","standing":"voter","#,
+            r#"{"id":"n2","name":"n2","api":"127.0.0.1:7102","peer":"127.0.0.1:7202","pid":102,"up":true,"role":"follower","standing":"voter","safe_to_stop":false,"#,
             r#""term":4,"leader":"n1","last":9,"commit":8,"applied":7,"state_hash":"00000000000000ab","version":"","certificate_expires_ms":null,"needs_restart":[],"clock_ahead_ms":0,"memory":null,"disk_space":null,"fsync_p50_ms":null,"fsync_p99_ms":null},"#,
-            r#"{"id":"n3","name":"n3","api":"127.0.0.1:7103","peer":"127.0.0.1:7203","pid":null,"up":false,"role":null,"standing":null,"#,
+            r#"{"id":"n3","name":"n3","api":"127.0.0.1:7103","peer":"127.0.0.1:7203","pid":null,"up":false,"role":null,"standing":null,"safe_to_stop":true,"#,
             r#""term":null,"leader":null,"last":null,"commit":null,"applied":null,"state_hash":null,"version":null,"certificate_expires_ms":null,"needs_restart":null,"clock_ahead_ms":null,"memory":null,"disk_space":null,"fsync_p50_ms":null,"fsync_p99_ms":null}],"#,
             r#""leader":"n1","term":4,"quorum":{"needed":2,"up":2,"ok":true},"can_commit":true,"commit_p50_ms":null,"commit_p99_ms":null,"problems":[],"faults":0,"queues":[{"name":"default","#,
             r#""available":1,"running":2,"scheduled":6,"retryable":7,"blocked":0,"suspended":0,"completed":3,"cancelled":4,"discarded":5,"paused":true}]}"#,

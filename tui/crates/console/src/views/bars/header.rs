@@ -189,10 +189,14 @@ fn quorum(model: &Model, overview: &Overview) -> Vec<Item> {
         (Tone::Plain, format!(", {} to repair", values::count(to_repair, "log")))
     } else if overview.network.has_spare_vote() {
         // With partial cuts, the leader may have no vote to spare although another node could take over.
-        (Tone::Plain, if have > needed { format!(", can lose {}", have - needed) } else { String::new() })
+        let spare = overview.network.spare_votes().unwrap_or(0).min(have.saturating_sub(needed));
+        (Tone::Plain, if spare > 0 { format!(", can lose {spare}") } else { String::new() })
+    } else if !overview.network.takes_submits() {
+        (Tone::Bad, ", too few can take submits".to_owned())
     } else {
         // A cluster of one or two nodes never has a vote to spare.
-        (if have < of { Tone::Warn } else { Tone::Plain }, ", one more failure stops it".to_owned())
+        let is_whole = have >= of && overview.network.short_voters().next().is_none();
+        (if is_whole { Tone::Plain } else { Tone::Warn }, ", one more failure stops it".to_owned())
     };
     // A warning about the quorum stays on a narrow screen longer than good news does.
     let (margin_tone, margin_weight) = if tone == Tone::Plain { (Tone::Dim, 5) } else { (tone, 3) };
