@@ -208,7 +208,8 @@ def test_a_handler_that_reads_a_missing_result_is_discarded(client, name, start)
 
 
 def test_every_field_of_a_new_job_is_an_option():
-    assert set(wire.NewJob.DESCRIPTOR.fields_by_name) - set(NAMES) == {"handler", "payload"}
+    set_by_tasks = {"is_task", "unset"}
+    assert set(wire.NewJob.DESCRIPTOR.fields_by_name) - set(NAMES) == {"handler", "payload", *set_by_tasks}
 
 
 def test_a_retry_with_force_does_not_wait(client):
