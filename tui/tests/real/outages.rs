@@ -159,7 +159,7 @@ async fn a_restore_keeps_tls_retention_and_handlers() {
     let (new, restored) = restore(&backup, &[]);
     assert!(new.file.tls.is_some() && new.run("user list").contains("shop"));
     assert_eq!((new.file.jobs.keep_finished_days, &new.file.handlers), (365, &old.file.handlers));
-    assert_eq!(restored["settings"][2], "handler count: runs wc -w");
+    assert_eq!(restored["settings"][2], "handler count: runs wc with 1 argument (see the cluster file)");
 
     let plain = Cluster::of_file(|ports| {
         format!("cluster_id = \"c\"\n[[nodes]]\nid = 1\napi = \"{}\"\npeer = \"{}\"\n", ports.api(1), ports.peer(1))

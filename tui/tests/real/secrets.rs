@@ -172,7 +172,7 @@ async fn no_reader_and_no_report_gets_a_secret_that_it_may_not_read() {
     let open = all_replies(connect(&cluster, &viewer), job).await;
     assert_eq!([KEY, VALUE, PAYLOAD, QUEUE].map(|mark| open.contains(mark)), [true; 4]);
     let of_prefix = all_replies(connect(&cluster, &by_prefix), job).await;
-    assert!(of_prefix.contains("own-value"), "the log has the keys of its reader");
+    assert!(of_prefix.contains("app/a"), "the log names the keys of its reader");
     assert_lacks(&of_prefix, &[KEY, VALUE]);
     let of_queue = all_replies(connect(&cluster, &by_queue), job).await;
     assert_lacks(&of_queue, &[KEY, VALUE, PAYLOAD, QUEUE]);

@@ -55,7 +55,7 @@ async fn a_share_limits_only_the_keys_under_the_prefixes_of_its_user() {
     let refusal = put(&shop, 30).await.unwrap_err();
     assert_eq!(refusal.code(), Code::ResourceExhausted);
     assert!(refusal.message().contains("user shop may add no keys"), "{refusal}");
-    cluster.until("status", "the keys of a user have reached its share of memory").await;
+    cluster.until("status", "user shop: requests are refused: its keys have reached its share of memory").await;
     put(&mail, 30).await.unwrap();
     cluster.run("share set shop --memory 1MB");
     put(&shop, 30).await.unwrap();
