@@ -19,6 +19,8 @@ pub mod certificate;
 pub mod client;
 pub mod cluster;
 mod cluster_clock;
+#[doc(hidden)]
+pub mod cluster_time;
 mod codec;
 #[doc(hidden)]
 pub mod decoding;

@@ -5,8 +5,7 @@
 
 use std::{pin::Pin, time::Duration};
 
-use raftdeck_platform::cluster_time;
-use raftdeck_shared::cluster::Timing;
+use raftdeck_shared::{cluster::Timing, cluster_time};
 use raftdeck_types::duration::millis;
 use tokio::time::{Instant, Sleep, sleep_until};
 

@@ -9,13 +9,13 @@ pub mod problems;
 use std::sync::{Arc, atomic::Ordering};
 
 use futures_util::future::try_join_all;
-use raftdeck_platform::{clock::wall_ms, cluster_time};
+use raftdeck_platform::clock::wall_ms;
 use raftdeck_raft::NodeId;
 use raftdeck_replica::{
     group::{MemoryUse, Replica},
     status::{add_statistics, add_table, group_status, replica_status},
 };
-use raftdeck_shared::{system, wire};
+use raftdeck_shared::{cluster_time, system, wire};
 use raftdeck_types::{Millis, WallTime, duration::millis};
 
 use crate::{context::GroupContext, handle::RequestError};

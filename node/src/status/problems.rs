@@ -24,7 +24,7 @@ use raftdeck_diagnosis::{
     waiting::{Executors, Inspection},
 };
 use raftdeck_jobs::JobState;
-use raftdeck_platform::{clock::wall_ms, cluster_time};
+use raftdeck_platform::clock::wall_ms;
 use raftdeck_raft::{Index, NodeId, RoleKind};
 use raftdeck_replica::{
     group::Replica,
@@ -32,6 +32,7 @@ use raftdeck_replica::{
 };
 use raftdeck_shared::{
     cluster::{Address, BUILT_IN_HANDLERS},
+    cluster_time,
     wire::shortfall::Reason,
     wire::{Downtime, Latency, LinkState, Problem, ProblemCause, QueueStatus},
 };

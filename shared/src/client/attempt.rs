@@ -13,6 +13,7 @@ use super::{
     routes::{Route, Routes, header},
     search,
 };
+use crate::cluster_time;
 
 /// How often an attempt checks whether the search has found another leader.
 const CHECK_EVERY: Duration = Duration::from_millis(20);
@@ -20,7 +21,10 @@ const CHECK_EVERY: Duration = Duration::from_millis(20);
 pub(super) struct Attempt {
     pub(super) routes: Routes,
     pub(super) address: Arc<str>,
+    /// In real time, by which we judge whether a node responds.
     pub(super) started: Instant,
+    /// In cluster time, like `limit`.
+    pub(super) started_in_cluster: Instant,
     /// The attempt's timeout.
     pub(super) limit: Duration,
     /// How long the request asks the node to wait, as in a long poll.
@@ -37,11 +41,16 @@ impl Attempt {
             routes: routes.clone(),
             address: Arc::clone(&route.address),
             started: Instant::now(),
+            started_in_cluster: cluster_time::now(),
             limit,
             wait: Duration::ZERO,
             may_abandon: false,
             is_abandoned: false,
         }
+    }
+
+    pub(super) fn elapsed(&self) -> Duration {
+        cluster_time::since(self.started_in_cluster)
     }
 
     /// Waits for the node's reply.
@@ -69,7 +78,7 @@ impl Attempt {
     /// Returns the time until the next check, or an error if the attempt has timed out or is abandoned.
     fn check(&mut self) -> Result<Duration, Status> {
         let now = Instant::now();
-        let left = self.limit.saturating_sub(now - self.started);
+        let left = self.limit.saturating_sub(self.elapsed());
         if left.is_zero() {
             return Err(Status::deadline_exceeded(format!("no reply within {} ms", self.limit.as_millis())));
         }

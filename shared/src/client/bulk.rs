@@ -11,6 +11,7 @@ use super::{
     routes::Route,
 };
 use crate::{
+    cluster_time,
     plain::shown,
     query::Query,
     wire::{BulkReply, BulkRequest, bulk_actions_client::BulkActionsClient},
@@ -192,7 +193,7 @@ impl Client {
         let mut replies = self.requester.attempt(deadline, timeout, Repeat::Forbidden, attempt).await?.into_inner();
         let mut done = 0;
         loop {
-            let next = tokio::time::timeout(timeout, replies.message()).await;
+            let next = tokio::time::timeout(cluster_time::real_limit(timeout), replies.message()).await;
             let is_silent = matches!(next, Ok(Ok(None)) | Err(_));
             let status = match next {
                 Ok(Ok(Some(reply))) if reply.finished => return Ok(reply),

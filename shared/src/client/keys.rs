@@ -24,6 +24,7 @@ use super::{
     routes::{Purpose, Route, Routes},
 };
 use crate::{
+    cluster_time,
     etcd::etcdserverpb::{
         self as pb, auth_client::AuthClient, kv_client::KvClient, lease_client::LeaseClient, watch_client::WatchClient,
     },
@@ -365,10 +366,10 @@ impl Keys {
     where
         F: Future<Output = Result<Response<T>, Status>>,
     {
-        let started = Instant::now();
+        let started = cluster_time::now();
         loop {
             match self.send_with_retries(request.clone(), Repeat::Allowed, &send).await {
-                Err(ClientError::Unknown(_)) if started.elapsed() < self.retry_for => sleep(PAUSE).await,
+                Err(ClientError::Unknown(_)) if cluster_time::since(started) < self.retry_for => sleep(PAUSE).await,
                 reply => return reply.map_err(ClientError::before_sending),
             }
         }
@@ -393,7 +394,7 @@ impl Keys {
     where
         F: Future<Output = Result<Response<T>, Status>>,
     {
-        let started = Instant::now();
+        let started = cluster_time::now();
         let mut failures = 0;
         let mut has_logged_in = false;
         let mut foreign_node = None;
@@ -416,7 +417,7 @@ impl Keys {
                 }
                 Err(status) => status,
             };
-            let may_retry = started.elapsed() < self.retry_for;
+            let may_retry = cluster_time::since(started) < self.retry_for;
             let needs_login = matches!(status.message(), NO_USER | "etcdserver: invalid auth token");
             if needs_login && (may_retry || !has_logged_in) {
                 has_logged_in = true;

@@ -25,7 +25,7 @@ const REQUEST_INTERVAL_MIN: Duration = Duration::from_millis(100);
 impl Client {
     /// Reads a job, as of log index `min_index` or later in the job's group.
     pub async fn get(&self, id: JobId, min_index: u64, timeout: Duration) -> Result<wire::GetReply, ClientError> {
-        let request = wire::GetRequest { id: id.0, min_index, wait_ms: 0 };
+        let request = wire::GetRequest { id: id.0, min_index, ..Default::default() };
         let client = self.client_for_job(id);
         Ok(client.read(request, Deadline::after(timeout), |mut c, r| async move { c.get(r).await }).await?)
     }
@@ -41,7 +41,7 @@ impl Client {
             let client = self.client_for_job(id);
             let attempt = |route: Route, limit| {
                 let wait_ms = millis(end.left().min(WAIT_PER_REQUEST));
-                let request = client.request(wire::GetRequest { id: id.0, min_index: 0, wait_ms }, limit);
+                let request = client.request(wire::GetRequest { id: id.0, wait_ms, ..Default::default() }, limit);
                 async move { jobs(route.channel).get(request).await.map(Response::into_inner) }
             };
             let pause = Deadline::after(REQUEST_INTERVAL_MIN);

@@ -20,7 +20,7 @@ use super::{
     },
     routes::{Route, Routes},
 };
-use crate::wire::ProblemCause;
+use crate::{cluster_time, wire::ProblemCause};
 
 /// The timeout for the first attempt at a node. It doubles each time it expires, so that a distant node can answer.
 pub(super) const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -36,7 +36,7 @@ const REPORT_WAIT_AFTER: Duration = Duration::from_secs(1);
 
 const UNKNOWN_CALL: &str = "expected the api port of a current node, not its etcd or peer port";
 
-/// The deadline of a request.
+/// The deadline of a request, in cluster time.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Deadline {
     start: Instant,
@@ -49,7 +49,7 @@ pub(super) struct Deadline {
 
 impl Deadline {
     pub(super) fn after(timeout: Duration) -> Deadline {
-        Deadline { start: Instant::now(), timeout, grace: Duration::ZERO, wait: Duration::ZERO }
+        Deadline { start: cluster_time::now(), timeout, grace: Duration::ZERO, wait: Duration::ZERO }
     }
 
     pub(super) fn with_grace(self, grace: Duration) -> Deadline {
@@ -61,7 +61,7 @@ impl Deadline {
     }
 
     pub(super) fn left(self) -> Duration {
-        self.timeout.saturating_sub(self.start.elapsed())
+        self.timeout.saturating_sub(cluster_time::since(self.start))
     }
 }
 
@@ -168,11 +168,6 @@ pub trait AttemptListener: std::fmt::Debug + Send + Sync {
 
     /// Called when an attempt fails. The client will retry if it has time left.
     fn failed(&self, address: &str, error: &ClientError);
-
-    /// Returns the minimum timeout for an attempt. A console that pauses the cluster's clock needs a long timeout.
-    fn attempt_timeout_min(&self) -> Duration {
-        Duration::ZERO
-    }
 }
 
 /// Converts the status of a job call that will not be retried. Used by the command line; not a stable API.
@@ -191,10 +186,6 @@ impl Requester {
         Requester { routes, on_wait: None, listener: None }
     }
 
-    fn attempt_timeout(&self, usual: Duration) -> Duration {
-        self.listener.as_ref().map_or(usual, |listener| usual.max(listener.attempt_timeout_min()))
-    }
-
     /// Makes attempts until a node executes or refuses the request, or time runs out.
     pub(super) async fn attempt<Rep, Fut>(
         &self,
@@ -207,13 +198,15 @@ impl Requester {
         Fut: Future<Output = Result<Rep, Status>>,
     {
         let mut attempts = Attempts::new(self, deadline, repeat);
-        let base_timeout = self.attempt_timeout(base_timeout);
+        // In slow motion, a repeated attempt would be one more entry in the logs that the audience watches. We still
+        // leave a silent node for a new leader.
+        let base_timeout = cluster_time::real_limit(base_timeout);
         // This loop is compiled once per request type, so keep as much code as possible in the methods of `Attempts`.
         loop {
             let route =
                 if attempts.probes_first() { attempts.responsive_node().await? } else { attempts.next_node()? };
             let mut attempt = attempts.begin(&route, base_timeout);
-            let limit = attempt.limit;
+            let limit = cluster_time::real_limit(attempt.limit);
             let status = match attempt.reply(pin!(make(route, limit))).await {
                 Ok(reply) => {
                     attempt.record_reply();
@@ -321,7 +314,7 @@ impl Attempts<'_> {
 
     /// Handles a failed attempt. Returns the pause from [`Attempts::failed`], adjusted to the deadline.
     fn end(&mut self, mut attempt: Attempt, status: &Status, sent: Sent) -> Result<Duration, Failed> {
-        let took = attempt.started.elapsed();
+        let took = attempt.elapsed();
         if took >= attempt.limit {
             self.timeouts.insert(Arc::clone(&attempt.address), attempt.limit.saturating_mul(2));
         }
@@ -462,7 +455,7 @@ impl Attempts<'_> {
         let Deadline { start, timeout, .. } = self.deadline;
         if let Some(on_wait) = self.requester.on_wait
             && !self.is_reported
-            && start.elapsed() >= REPORT_WAIT_AFTER
+            && cluster_time::since(start) >= REPORT_WAIT_AFTER
         {
             self.is_reported = true;
             on_wait(&format!("waiting, up to {} s in all: {}", timeout.as_secs(), self.last_error));

@@ -22,7 +22,7 @@ use super::{
 };
 use crate::{
     client::{Client, ClientError},
-    wire,
+    cluster_time, wire,
 };
 
 /// How often progress and log lines are sent. Each report costs an entry in the Raft log.
@@ -120,7 +120,7 @@ impl Job {
         tokio::select! {
             biased;
             stop = self.lease().stopped() => JobError::Stopped(stop),
-            () = sleep(limit) => JobError::TimedOut(limit),
+            () = cluster_time::sleep(limit) => JobError::TimedOut(limit),
         }
     }
 

@@ -7,12 +7,14 @@
 //!
 //! - We measure a lease from the moment we *sent* the claim or renewal. The cluster measures from when it *received*
 //!   the request, so a lease never lasts longer here than in the cluster.
+//! - Leases run in cluster time, which a console can stop in slow motion.
 //! - A job whose lease cannot be renewed is stopped early enough to kill its program before the deadline.
 //! - All leases in a group are renewed together, as soon as any of them is a third of the way through.
 
 use std::{
     collections::BTreeMap,
     convert::Infallible,
+    pin::pin,
     sync::{
         Arc, Mutex, MutexGuard,
         atomic::{AtomicU64, Ordering},
@@ -23,12 +25,13 @@ use std::{
 use raftdeck_types::limits::LEASES_MAX;
 use tokio::{
     sync::{Notify, watch},
-    time::{Instant, sleep_until, timeout},
+    time::Instant,
 };
 
 use super::backoff::Backoff;
 use crate::{
     client::{Client, ClientError},
+    cluster_time::{self, sleep_until},
     ids::{JobId, LeaseToken},
     wire,
 };
@@ -48,6 +51,17 @@ pub enum Stop {
     Lost,
     /// The cluster is not answering and the lease is about to expire, so the job may soon run elsewhere.
     Unrenewed,
+}
+
+impl Stop {
+    pub(super) fn to_wire(self) -> wire::StopReason {
+        match self {
+            Stop::Cancelled => wire::StopReason::Cancelled,
+            Stop::Shutdown => wire::StopReason::Shutdown,
+            Stop::Lost => wire::StopReason::LeaseLost,
+            Stop::Unrenewed => wire::StopReason::LeaseUnrenewed,
+        }
+    }
 }
 
 /// A job and its claim's token. The token alone is not unique, because one claim can lease several jobs.
@@ -139,7 +153,7 @@ impl Leases {
             let leases = batch.iter().map(|((job, token), _)| wire::LeaseRef { job: job.0, token: token.0 }).collect();
             let request =
                 wire::HeartbeatLeasesRequest { leases, lease_ms: self.length.as_millis() as u64, session: None };
-            let sent = Instant::now();
+            let sent = cluster_time::now();
             let reply = client.heartbeat(request, self.length / 3).await?;
             for ((id, _), renewal) in batch.iter().zip(&reply.renewals) {
                 self.renewed(id, sent, renewal);
@@ -196,7 +210,7 @@ impl Lease {
     /// Returns why the job must stop, or `None` if it may continue.
     pub(super) fn stop_reason(&self) -> Option<Stop> {
         let state = *self.state.borrow();
-        state.stop.or_else(|| (Instant::now() >= state.stop_at()).then_some(Stop::Unrenewed))
+        state.stop.or_else(|| (cluster_time::now() >= state.stop_at()).then_some(Stop::Unrenewed))
     }
 
     /// Waits for a renewal if half of the lease has already been used.
@@ -206,9 +220,9 @@ impl Lease {
     pub(super) async fn wait_until_fresh(&self) {
         let mut state = self.state.clone();
         let length = state.borrow().length;
-        let fresh = state.wait_for(|state| state.stop.is_some() || state.sent.elapsed() < length / 2);
+        let fresh = state.wait_for(|state| state.stop.is_some() || cluster_time::since(state.sent) < length / 2);
         // If no renewal arrives, the job runs with what is left of its lease.
-        drop(timeout(length / 3, fresh).await);
+        drop(cluster_time::timeout(length / 3, pin!(fresh)).await);
     }
 
     /// Waits until the job has to stop.
@@ -232,7 +246,7 @@ impl Lease {
         match stop {
             Some(Stop::Lost) => Duration::ZERO,
             Some(Stop::Cancelled | Stop::Shutdown | Stop::Unrenewed) | None => {
-                GRACE.min(self.state.borrow().deadline().saturating_duration_since(Instant::now()) / 2)
+                GRACE.min(cluster_time::until(self.state.borrow().deadline()) / 2)
             }
         }
     }

@@ -62,6 +62,7 @@ use self::{
 use crate::{
     client::{CLAIM_WAIT_MAX as AWAIT_MAX, Client, ClientError},
     cluster::Timing,
+    cluster_time,
     groups::GroupSet,
     ids::GroupId,
     wire,
@@ -163,7 +164,12 @@ pub struct Worker {
     suspects: Suspects,
     tasks: BTreeMap<String, wire::Task>,
     registrations: Registrations,
+    on_stop: Option<StopListener>,
 }
+
+/// Is told of each attempt that the worker stops before its handler has ended. Used by a node; not a stable API.
+#[doc(hidden)]
+pub type StopListener = Arc<dyn Fn(wire::AttemptStopped) + Send + Sync>;
 
 impl Worker {
     /// Creates a worker without handlers. The name must be unique among the cluster's workers.
@@ -178,6 +184,7 @@ impl Worker {
             suspects: Suspects::default(),
             tasks: BTreeMap::new(),
             registrations: Registrations::default(),
+            on_stop: None,
         }
     }
 
@@ -194,6 +201,12 @@ impl Worker {
     #[must_use]
     pub fn in_slow_motion(self, groups: usize) -> Worker {
         Worker { slow_motion_groups: Some(groups), ..self }
+    }
+
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_stop_listener(self, on_stop: Option<StopListener>) -> Worker {
+        Worker { on_stop, ..self }
     }
 
     /// Adds a handler. Its future is dropped when the job is cancelled, times out or loses its lease. The cluster
@@ -456,12 +469,12 @@ impl Worker {
                 request.wait_ms = 0;
             }
             let wait = Duration::from_millis(request.wait_ms);
-            let sent = Instant::now();
+            let sent = cluster_time::now();
             match claim(client, request, stopping, handlers.clone()).await {
                 Ok(reply) => {
                     backoff.succeeded();
                     empty_at = reply.jobs.is_empty().then_some(reply.index);
-                    if reply.jobs.is_empty() && sent.elapsed() < wait {
+                    if reply.jobs.is_empty() && cluster_time::since(sent) < wait {
                         unless_stopping(stopping, sleep(CLAIM_PAUSE)).await;
                     }
                     for job in reply.jobs {
@@ -529,6 +542,7 @@ impl Worker {
         let client = Arc::clone(&self.client);
         let admission = self.options.isolate.then(|| self.suspects.admit(&job, std::time::Instant::now())).transpose();
         let job = Job::new(job, lease, Arc::clone(&client));
+        let on_stop = self.on_stop.clone();
         async move {
             let mut suspect = None;
             // Before the handler starts, the job must be admitted (see `suspects`), have a fresh lease, and get
@@ -555,6 +569,9 @@ impl Worker {
                 outcome = work.catch_unwind() => outcome.unwrap_or_else(|_| Err("the handler panicked".into())),
                 never = job.report_forever() => match never {},
             };
+            if let (Some(on_stop), Err(JobError::Stopped(stop))) = (on_stop, &outcome) {
+                on_stop(wire::AttemptStopped { job: job.id, token: job.token, reason: stop.to_wire().into() });
+            }
             let end = async {
                 job.report().await;
                 // A job returned without a delay could be leased again by our own last claim.
@@ -599,7 +616,8 @@ async fn within_timeout(job: &Job, work: impl Future<Output = Outcome>) -> Outco
         return work.await;
     }
     let limit = Duration::from_millis(job.timeout_ms);
-    timeout(limit + CLEANUP_AFTER_TIMEOUT_MAX, work).await.unwrap_or(Err(JobError::TimedOut(limit)))
+    let outcome = cluster_time::timeout(limit + CLEANUP_AFTER_TIMEOUT_MAX, pin!(work)).await;
+    outcome.unwrap_or(Err(JobError::TimedOut(limit)))
 }
 
 /// Turns a shutdown into a failure for a started job with only one attempt. A release would let the job start again.

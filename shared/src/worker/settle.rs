@@ -21,6 +21,7 @@ use super::{
 };
 use crate::{
     client::{Client, ClientError, only_outcome},
+    cluster_time,
     tasks::MISFIT_DELAY_MS,
     wire,
 };
@@ -82,7 +83,7 @@ pub(super) async fn settle(client: &Client, job: &wire::ClaimedJob, outcome: Out
     // Whether we have already replaced a refused report with a failure. We only do that once.
     let mut is_replaced = false;
     loop {
-        let left = until.saturating_duration_since(Instant::now());
+        let left = cluster_time::until(until);
         if left.is_zero() {
             return warn!(job = job.id, attempt = job.attempt, "not settled before its lease ended");
         }

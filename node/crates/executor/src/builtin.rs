@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use raftdeck_shared::worker::{Job, JobError, Outcome};
+use raftdeck_shared::{
+    cluster_time,
+    worker::{Job, JobError, Outcome},
+};
 
 /// Maximum sleep time: one day.
 const SLEEP_MS_MAX: u64 = 24 * 60 * 60 * 1000;
@@ -19,10 +22,10 @@ pub(super) async fn fail(job: Job) -> Outcome {
     }
 }
 
-/// Sleeps for the number of milliseconds in the payload.
+/// Sleeps for the number of milliseconds in the payload, in cluster time.
 pub(super) async fn sleep(job: Job) -> Outcome {
     let ms = sleep_ms(&job.payload).map_err(JobError::Discard)?;
-    tokio::time::sleep(Duration::from_millis(ms)).await;
+    cluster_time::sleep(Duration::from_millis(ms)).await;
     Ok(format!("slept {ms} ms").into())
 }
 

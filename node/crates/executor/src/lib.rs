@@ -50,7 +50,7 @@ use raftdeck_shared::{
     client::{Client, ClientError},
     cluster::{ClusterFile, ExecutorSettings},
     task,
-    worker::{Handlers, Options, Worker},
+    worker::{Handlers, Options, StopListener, Worker},
 };
 use tokio::sync::watch;
 use tracing::warn;
@@ -69,6 +69,8 @@ pub type Unavailable = BTreeMap<String, String>;
 pub struct Executor {
     pub name: String,
     pub labels: BTreeMap<String, u32>,
+    /// The queues to take jobs from. Empty means all.
+    pub queues: Vec<String>,
     /// Whether to register our handlers and labels with the cluster.
     pub registers: bool,
     pub client: Arc<Client>,
@@ -83,6 +85,7 @@ pub struct Executor {
     pub running: Arc<AtomicU64>,
     /// Updated by the executor with the handlers that cannot run.
     pub unavailable: watch::Sender<Unavailable>,
+    pub on_stop: Option<StopListener>,
 }
 
 impl Executor {
@@ -93,8 +96,20 @@ impl Executor {
     /// # Errors
     /// Fails if the cluster refuses the registration.
     pub async fn run(self, mut shutdown: watch::Receiver<bool>) -> Result<(), ClientError> {
-        let Executor { name, labels, registers, client, settings, file, may_claim, scratch, running, unavailable } =
-            self;
+        let Executor {
+            name,
+            labels,
+            queues,
+            registers,
+            client,
+            settings,
+            file,
+            may_claim,
+            scratch,
+            running,
+            unavailable,
+            on_stop,
+        } = self;
         if let Err(error) = process::sweep(&scratch) {
             warn!("{}: {error}", scratch.display());
         }
@@ -103,7 +118,7 @@ impl Executor {
         let options = Options {
             // No isolation is needed, since a crashing program cannot take down the worker.
             isolate: false,
-            queues: Vec::new(),
+            queues,
             round_robin: false,
             concurrency,
             labels,
@@ -114,7 +129,10 @@ impl Executor {
         };
         let timing = file.borrow().timing;
         let handlers = watch::Sender::new(Handlers::paused());
-        let mut worker = Worker::new(name, client, options).for_timing(&timing).following(handlers.clone());
+        let mut worker = Worker::new(name, client, options)
+            .for_timing(&timing)
+            .following(handlers.clone())
+            .with_stop_listener(on_stop);
         if timing.is_slow_motion() {
             worker = worker.in_slow_motion(file.borrow().groups.count);
         }

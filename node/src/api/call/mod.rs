@@ -18,9 +18,8 @@ pub(super) mod scope;
 use std::{pin::pin, time::Duration};
 
 use futures_util::future::BoxFuture;
-use raftdeck_platform::cluster_time::timeout;
 use raftdeck_replica::group::{Applied, GroupOp, Reply, audited};
-use raftdeck_shared::wire::operator_request::Request as Audit;
+use raftdeck_shared::{cluster_time::timeout, wire::operator_request::Request as Audit};
 use raftdeck_state_machine::Operation as _;
 use raftdeck_users::audit::Outcome;
 use tonic::Status;

@@ -5,8 +5,10 @@ use futures_util::{
     stream::{self, BoxStream},
 };
 use raftdeck_keys::{LeaseId, Op, Outcome, Reply};
-use raftdeck_platform::cluster_time;
-use raftdeck_shared::etcd::etcdserverpb::{self as pb, lease_server::Lease};
+use raftdeck_shared::{
+    cluster_time,
+    etcd::etcdserverpb::{self as pb, lease_server::Lease},
+};
 use raftdeck_types::Millis;
 use tonic::{Code, Request, Response, Status, Streaming};
 

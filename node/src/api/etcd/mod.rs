@@ -25,7 +25,6 @@ mod pages;
 mod passwords;
 mod reader;
 mod shares;
-mod slow_motion;
 mod snapshot;
 mod store;
 mod streams;
@@ -64,7 +63,7 @@ const VERSION: &str = "3.5.21";
 
 /// Creates the store and starts its background tasks, which run until the node stops.
 pub(crate) fn start(context: Arc<GroupContext>, client: Client) -> Store {
-    let store = Store::new(context, slow_motion::follow_clock(client));
+    let store = Store::new(context, client);
     task::spawn(feed::run(Arc::clone(&store.feed), store.handle().clone()));
     task::spawn(compaction::run(store.clone()));
     task::spawn(compaction::enable_pieces(store.clone()));

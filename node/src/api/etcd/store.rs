@@ -19,11 +19,12 @@ use futures_util::future::BoxFuture;
 use prost::Message as _;
 use raftdeck_keys::{Action, Auth, Delete, Keys, LeaseId, Op, Outcome, Refusal, Reply, Rights, Scan, Sender};
 use raftdeck_placement::Table;
-use raftdeck_platform::{clock::wall_ms, cluster_time};
+use raftdeck_platform::clock::wall_ms;
 use raftdeck_raft::GroupId;
 use raftdeck_replica::group::{Refused, audited::outcome_of_keys};
 use raftdeck_shared::{
     client::{Client, ClientError, Forwarded, LEADER_HEADER},
+    cluster_time,
     etcd::etcdserverpb::ResponseHeader,
     wire,
 };

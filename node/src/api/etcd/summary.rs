@@ -2,9 +2,11 @@
 
 use bytes::Bytes;
 use raftdeck_keys::Keys;
-use raftdeck_platform::cluster_time;
 use raftdeck_replica::key_summary::{LOOKED_AT_MAX, absent_values, find_keys, summarize_keys};
-use raftdeck_shared::wire::{FindKeysRequest, KeysSummary};
+use raftdeck_shared::{
+    cluster_time,
+    wire::{FindKeysRequest, KeysSummary},
+};
 use tonic::{Request, Status};
 
 use super::{Store, errors::stopped, values};

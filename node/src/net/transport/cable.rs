@@ -7,9 +7,11 @@ use std::{
     time::Duration,
 };
 
-use raftdeck_platform::cluster_time;
 use raftdeck_replica::codec::summary;
-use raftdeck_shared::wire::{RaftMessage, SentMessage};
+use raftdeck_shared::{
+    cluster_time,
+    wire::{RaftMessage, SentMessage},
+};
 use tokio::time::Instant;
 
 /// Maximum number of frames on a cable. Further frames are dropped, as with any full transport queue.

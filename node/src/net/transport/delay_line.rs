@@ -6,7 +6,8 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use raftdeck_platform::{cluster_time::sleep_until, faults::Delivery};
+use raftdeck_platform::faults::Delivery;
+use raftdeck_shared::cluster_time::sleep_until;
 use tokio::time::Instant;
 
 const MESSAGES_MAX: usize = 4096;

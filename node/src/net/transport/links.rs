@@ -11,7 +11,6 @@ use raftdeck_diagnosis::Kind;
 use raftdeck_platform::{
     address_book::AddressBook,
     clock::wall_ms,
-    cluster_time,
     faults::{Delivery, Faults},
     resources::free_space::FreeSpace,
     telemetry::{
@@ -24,6 +23,7 @@ use raftdeck_replica::codec::summary;
 use raftdeck_shared::{
     client::NotConnected,
     cluster::Timing,
+    cluster_time,
     plain::plain,
     wire::{
         LinkState, MessageError, MessageRefused, PeerConnected, PeerDisconnected, Problem, ProblemCause, RaftMessage,

@@ -8,10 +8,10 @@ use std::{
     time::Duration,
 };
 
-use raftdeck_platform::{address_book::AddressBook, cluster_time};
+use raftdeck_platform::address_book::AddressBook;
 use raftdeck_raft::{Body, Envelope, GroupId, Membership, NodeId};
 use raftdeck_replica::codec::message::encode;
-use raftdeck_shared::{task, wire};
+use raftdeck_shared::{cluster_time, task, wire};
 use tokio::{sync::mpsc, time::Instant};
 
 use super::{Me, links::Links, sender};

@@ -10,7 +10,6 @@ use std::{
 use futures_util::{Stream, StreamExt as _, stream};
 use raftdeck_platform::{
     address_book::AddressBook,
-    cluster_time,
     faults::{Direction, Party},
     telemetry::observer::Moment,
 };
@@ -21,7 +20,7 @@ use raftdeck_replica::{
 };
 use raftdeck_shared::{
     cluster::{check_address, check_name},
-    task,
+    cluster_time, task,
     wire::{
         self,
         peer_frame::Frame,

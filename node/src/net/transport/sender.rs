@@ -9,13 +9,13 @@ use std::{iter::repeat, sync::Arc, sync::atomic::Ordering, time::Duration};
 use futures_util::{StreamExt as _, stream};
 use raftdeck_platform::{
     address_book::AddressBook,
-    cluster_time,
     faults::{Delivery, Direction, Faults, Party},
 };
 use raftdeck_raft::NodeId;
 use raftdeck_replica::config::ConfigSources;
 use raftdeck_shared::{
     client::{Credentials, Dial, NotConnected},
+    cluster_time,
     wire::{self, ProblemCause, peer_client::PeerClient, peer_frame::Frame, raft_message::Body},
 };
 use raftdeck_state_machine::LogFormat;

@@ -16,10 +16,11 @@ use prometheus_client::{
 };
 use raftdeck_diagnosis::capacity::Capacity;
 use raftdeck_jobs::{JobState, Name};
-use raftdeck_platform::{cluster_time, telemetry::latency::Histogram};
+use raftdeck_platform::telemetry::latency::Histogram;
 use raftdeck_raft::NodeId;
 use raftdeck_replica::status::HANDLERS_MAX;
 use raftdeck_shared::{
+    cluster_time,
     wire::Shortfall,
     wire::{GroupStatus, LinkState, Memory, NodeStatus, Role, Standing},
 };

@@ -199,6 +199,7 @@ impl Fixture {
         let executor = crate::Executor {
             name: "n1".into(),
             labels: BTreeMap::new(),
+            queues: Vec::new(),
             registers: false,
             client,
             settings,
@@ -207,6 +208,7 @@ impl Fixture {
             scratch,
             running: Arc::clone(&executing),
             unavailable: watch::Sender::default(),
+            on_stop: None,
         };
         let unavailable = executor.unavailable.subscribe();
         let run = tokio::spawn(async move { executor.run(asked).await.unwrap() });

@@ -7,9 +7,7 @@ use std::{
 };
 
 use raftdeck_raft::Index;
-use raftdeck_shared::wire;
-
-use crate::cluster_time;
+use raftdeck_shared::{cluster_time, wire};
 
 /// Percentiles cover the current window and the previous one.
 const WINDOW: Duration = Duration::from_secs(5);

@@ -67,8 +67,10 @@ impl RawObservation {
     /// Returns whether this belongs in the journal. Log entries, job events and pre-votes are too frequent for it.
     fn is_notable(&self) -> bool {
         match self {
-            // Operator requests are already in the audit log.
-            RawObservation::Process(what) => !matches!(**what, What::Operator(_) | What::MessageRefused(_)),
+            // Operator requests are already in the audit log, and attempts in the history of their job.
+            RawObservation::Process(what) => {
+                !matches!(**what, What::Operator(_) | What::MessageRefused(_) | What::AttemptStopped(_))
+            }
             RawObservation::Replica(_, _, Event::Applied { .. }) => false,
             RawObservation::Replica(_, _, Event::Corrupt { .. } | Event::Repaired { .. }) => true,
             RawObservation::Replica(_, _, Event::Core(observed, _)) => match &observed.what {

@@ -10,9 +10,9 @@ use std::{sync::Arc, time::Duration};
 use prost::Message as _;
 use raftdeck_cross_group::{Kind, LEADER_TIMEOUT, LocalGroup as _, PeerError};
 use raftdeck_diagnosis::waiting::{BusyWorkers, busy_workers};
-use raftdeck_platform::cluster_time;
 use raftdeck_shared::{
     client::Forwarded,
+    cluster_time,
     wire::{Problem, forward_request::Method},
 };
 use serde::{Deserialize, Serialize};

@@ -7,11 +7,11 @@ use raftdeck_cross_group::{
     Host, LocalGroup as _, PeerError, PeerRequest, VolatileState, at_leader, call_leader, requests::AddToAudit,
 };
 use raftdeck_jobs::Name;
-use raftdeck_platform::cluster_time;
 use raftdeck_raft::GroupId;
 use raftdeck_replica::group::Prediction;
 use raftdeck_shared::{
     client::Forwarded,
+    cluster_time,
     query::Query,
     task,
     wire::{self, call::Request, forward_request::Method},

@@ -6,8 +6,9 @@ use std::{
     time::Duration,
 };
 
-use tokio::time::timeout;
+use raftdeck_shared::cluster_time;
 
+use super::shell;
 use crate::{
     caller::Caller,
     connect::{ClusterArgs, Target},
@@ -128,6 +129,10 @@ impl Context {
             Some(target) => target,
             None => {
                 let target = self.find()?;
+                // This must precede the first request, whose timeouts would otherwise be in real time.
+                if target.file.as_ref().is_some_and(|file| file.timing.is_slow_motion()) && shell::waits_for_clock() {
+                    cluster_time::allow_control();
+                }
                 self.resolved_target.get_or_init(|| target)
             }
         };
@@ -171,9 +176,9 @@ async fn read_fact<T>(
 ) -> Result<Option<T>, Failure> {
     let answer = match need {
         Need::Unused => return Ok(None),
-        Need::Optional(limit) => {
-            timeout(limit, Box::pin(read)).await.map_err(|_| format!("no answer within {} s", limit.as_secs()))?
-        }
+        Need::Optional(limit) => cluster_time::timeout(limit, Box::pin(read))
+            .await
+            .ok_or_else(|| format!("no answer within {} s", limit.as_secs()))?,
         Need::Required => Box::pin(read).await,
     };
     answer.map(Some).map_err(Into::into)

@@ -6,12 +6,14 @@
 
 use std::{
     convert::Infallible,
+    env,
     future::pending,
     io::{self, IsTerminal as _},
     time::Duration,
 };
 
-use raftdeck_shared::plain::plain;
+use raftdeck_shared::{cluster_time, plain::plain, wire::ClusterClock};
+use raftdeck_text::values::now_ms;
 use rustix::{process, termios};
 use tokio::time::sleep;
 
@@ -25,6 +27,7 @@ use super::{
 use crate::{
     connect::time,
     failure::{Failure, print_to_stderr},
+    terminal_input::IN_CONSOLE_VARIABLE,
 };
 
 /// Timeout for each fact that is only needed for the preview below the reply.
@@ -34,19 +37,32 @@ pub async fn run(command: Command, context: &Context) -> Result<(), Failure> {
     tokio::select! {
         biased;
         done = Box::pin(confirm_and_run(command, context)) => done,
-        never = Box::pin(report_stopped_clock(context)) => match never {},
+        never = Box::pin(follow_clock(context)) => match never {},
     }
 }
 
-/// Says once that the cluster's clock is stopped, if the command has not finished promptly.
-async fn report_stopped_clock(context: &Context) -> Infallible {
+/// Follows the cluster's clock if the command has not finished promptly, and says once that it is stopped.
+async fn follow_clock(context: &Context) -> Infallible {
     sleep(time::REAL_TIME_GRACE).await;
-    if let Some(target) = context.resolved_target()
-        && time::wait_until_stopped(target).await
-    {
-        print_to_stderr(time::TIME_STANDS);
+    let mut has_told = false;
+    let on_setting = |setting: ClusterClock| {
+        if waits_for_clock() {
+            cluster_time::follow_nodes(Some(setting));
+        }
+        if setting.speed_at(now_ms()) == 0 && !has_told {
+            has_told = true;
+            print_to_stderr(time::TIME_STANDS);
+        }
+    };
+    if let Some(target) = context.resolved_target().filter(|target| time::may_stop(target)) {
+        time::watch(target, on_setting).await;
     }
     pending().await
+}
+
+/// Returns true if this command waits while time is stopped. A script keeps its timeouts, since nobody may be watching.
+pub(super) fn waits_for_clock() -> bool {
+    env::var_os(IN_CONSOLE_VARIABLE).is_some() || is_typed_by_person()
 }
 
 async fn confirm_and_run(mut command: Command, context: &Context) -> Result<(), Failure> {

@@ -5,6 +5,7 @@ use std::{ops::ControlFlow, time::Duration};
 use raftdeck_shared::{
     client::Client,
     cluster::{ClusterFile, ClusterSettings, JobSettings, RetentionScope},
+    cluster_time,
     groups::GroupSet,
     query::Query,
     wire::{JobSummary, ListRequest},
@@ -33,19 +34,24 @@ pub(super) async fn warnings(
 ) -> Vec<String> {
     let mut warnings = Vec::new();
     if keeps_fewer_jobs(old, new) {
-        warnings.push(match tokio::time::timeout(COUNT_TIMEOUT, count_excess(target, new, groups)).await {
-            Ok(Ok(0)) => "retention falls; no finished job is beyond its count or age yet".to_owned(),
-            Ok(Ok(jobs)) => format!("retention falls, which deletes about {} now", count_jobs(jobs)),
-            Ok(Err(_)) | Err(_) => "retention falls, which deletes finished jobs; they could not be counted".to_owned(),
+        warnings.push(match cluster_time::timeout(COUNT_TIMEOUT, Box::pin(count_excess(target, new, groups))).await {
+            Some(Ok(0)) => "retention falls; no finished job is beyond its count or age yet".to_owned(),
+            Some(Ok(jobs)) => format!("retention falls, which deletes about {} now", count_jobs(jobs)),
+            Some(Err(_)) | None => "retention falls, which deletes finished jobs; they could not be counted".to_owned(),
         });
     }
     if keeps_failed_jobs_less_long(&old.jobs, &new.jobs) {
-        warnings.push(match tokio::time::timeout(COUNT_TIMEOUT, count_old_failures(target, &new.jobs)).await {
-            Ok(Ok(jobs)) => {
-                format!("keep_failed_days deletes about {} now, and what their failures cancelled", count_jobs(jobs))
-            }
-            Ok(Err(_)) | Err(_) => "keep_failed_days deletes failed jobs; they could not be counted".to_owned(),
-        });
+        warnings.push(
+            match cluster_time::timeout(COUNT_TIMEOUT, Box::pin(count_old_failures(target, &new.jobs))).await {
+                Some(Ok(jobs)) => {
+                    format!(
+                        "keep_failed_days deletes about {} now, and what their failures cancelled",
+                        count_jobs(jobs)
+                    )
+                }
+                Some(Err(_)) | None => "keep_failed_days deletes failed jobs; they could not be counted".to_owned(),
+            },
+        );
     }
     warnings.extend(size_bound::warning(target, &old.jobs, &new.jobs, groups).await);
     let [old_keys, new_keys] = [old, new].map(|settings| settings.laid_over(&ClusterFile::default()).keys);

@@ -4,6 +4,7 @@ use std::fmt;
 
 use raftdeck_shared::{
     cluster::JobSettings,
+    cluster_time,
     ids::GroupId,
     wire::{GetConfigReply, JobSummary, MB},
 };
@@ -76,10 +77,10 @@ pub(super) async fn warning(target: &Target, old: &JobSettings, new: &JobSetting
         }
         _ => return None,
     };
-    let effect = match tokio::time::timeout(COUNT_TIMEOUT, count_excess(target, new, groups)).await {
-        Ok(Ok(0)) => "no job is beyond that yet".to_owned(),
-        Ok(Ok(jobs)) => format!("up to about {} now", count_jobs(jobs)),
-        Ok(Err(_)) | Err(_) => "they could not be counted".to_owned(),
+    let effect = match cluster_time::timeout(COUNT_TIMEOUT, Box::pin(count_excess(target, new, groups))).await {
+        Some(Ok(0)) => "no job is beyond that yet".to_owned(),
+        Some(Ok(jobs)) => format!("up to about {} now", count_jobs(jobs)),
+        Some(Err(_)) | None => "they could not be counted".to_owned(),
     };
     Some(format!("{change}; {effect}"))
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use raftdeck_cluster::snapshot;
 use raftdeck_shared::{
     client::{self, Channel, ClusterCredentials, Dial, NotConnected},
+    cluster_time,
     groups::GROUP_HEADER,
     ids::GroupId,
     wire::{self, admin_client::AdminClient},
@@ -56,7 +57,7 @@ pub async fn group_status(
 
 pub async fn record_backup(credentials: &ClusterCredentials, api: &str) -> Result<wire::RecordBackupReply, Status> {
     let request = Request::new(wire::RecordBackupRequest {});
-    call_admin(credentials, api, READ_TIMEOUT, request, |mut admin, request| async move {
+    call_admin(credentials, api, cluster_time::real_limit(READ_TIMEOUT), request, |mut admin, request| async move {
         admin.record_backup(request).await
     })
     .await
@@ -106,8 +107,10 @@ pub async fn heal(credentials: &ClusterCredentials, api: &str, ids: Vec<u64>) ->
 /// Makes a node read its cluster file and its certificates again.
 pub async fn reload(credentials: &ClusterCredentials, api: &str) -> Result<wire::ReloadReply, Status> {
     let request = Request::new(wire::ReloadRequest {});
-    call_admin(credentials, api, READ_TIMEOUT, request, |mut admin, request| async move { admin.reload(request).await })
-        .await
+    call_admin(credentials, api, cluster_time::real_limit(READ_TIMEOUT), request, |mut admin, request| async move {
+        admin.reload(request).await
+    })
+    .await
 }
 
 /// Compacts the log of a node as far as possible.
@@ -117,7 +120,7 @@ pub async fn snapshot(
     group: Option<GroupId>,
 ) -> Result<wire::SnapshotReply, Status> {
     let request = for_group(Request::new(wire::SnapshotRequest {}), group);
-    call_admin(credentials, api, SNAPSHOT_TIMEOUT, request, |mut admin, request| async move {
+    call_admin(credentials, api, cluster_time::real_limit(SNAPSHOT_TIMEOUT), request, |mut admin, request| async move {
         admin.snapshot(request).await
     })
     .await

@@ -1,6 +1,8 @@
 //! Polls for a condition, with exponential backoff.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use raftdeck_shared::cluster_time;
 
 /// The initial pause between polls.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
@@ -13,19 +15,19 @@ pub enum PollResult<T> {
     NotYet(String),
 }
 
-/// Calls `check` until it returns `Done`. Fails on timeout, or as soon as `check` fails.
+/// Calls `check` until it returns `Done`. Fails after `timeout` of cluster time, or as soon as `check` fails.
 pub async fn until<T, E: From<String>>(
     timeout: Duration,
     mut check: impl AsyncFnMut() -> Result<PollResult<T>, E>,
 ) -> Result<T, E> {
-    let deadline = Instant::now() + timeout;
+    let deadline = cluster_time::now() + timeout;
     let mut pause = PAUSE_MIN;
     loop {
         let why = match check().await? {
             PollResult::Done(done) => return Ok(done),
             PollResult::NotYet(why) => why,
         };
-        let left = deadline.saturating_duration_since(Instant::now());
+        let left = cluster_time::until(deadline);
         if left.is_zero() {
             return Err(why.into());
         }

@@ -1,4 +1,7 @@
-//! Lets clients follow the clock of a slow-motion cluster. For any other cluster, cluster time is real time.
+//! Reads and sets the clock of a slow-motion cluster. For any other cluster, cluster time is real time.
+//!
+//! A command measures every wait for the cluster with [`raftdeck_shared::cluster_time`]. The console and the shell tell
+//! that clock what the nodes report, so no command needs to know that time can stop.
 
 use std::time::{Duration, Instant};
 
@@ -13,7 +16,9 @@ use super::{Target, one_node};
 /// How often a client fetches the cluster's clock setting, or resends its own setting.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How much real time passes before a timeout starts following the cluster's clock. Most requests finish sooner.
+const WATCH_INTERVAL: Duration = Duration::from_millis(500);
+
+/// How much real time passes before a command looks at the cluster's clock. Most commands finish sooner.
 pub const REAL_TIME_GRACE: Duration = Duration::from_secs(1);
 
 /// What a command prints about a stopped clock.
@@ -96,30 +101,17 @@ async fn first_status(target: &Target) -> Option<Status> {
     None
 }
 
-/// Waits until the cluster's clock is stopped, and then returns true. Returns false if the cluster has no adjustable
-/// clock, or if no node responds.
-pub(crate) async fn wait_until_stopped(target: &Target) -> bool {
-    if target.file.as_ref().is_some_and(|file| !file.timing.is_slow_motion()) {
-        return false;
-    }
-    while let Some(setting) = first_status(target).await.and_then(|status| status.clock) {
-        if setting.speed_at(now_ms()) == 0 {
-            return true;
-        }
-        sleep(REAL_TIME_GRACE).await;
-    }
-    false
+/// Returns true if a console may stop the clock of this cluster, as far as its file tells.
+pub(crate) fn may_stop(target: &Target) -> bool {
+    target.file.as_ref().is_none_or(|file| file.timing.is_slow_motion())
 }
 
-/// Awaits `request`. Returns `None` if it doesn't complete within `limit` of cluster time.
-pub async fn timeout<T>(target: &Target, limit: Duration, request: impl Future<Output = T>) -> Option<T> {
-    let expired = async {
-        sleep(REAL_TIME_GRACE).await;
-        Stopwatch::new(target.clone()).sleep_until(limit.saturating_sub(REAL_TIME_GRACE)).await;
-    };
-    tokio::select! {
-        done = request => Some(done),
-        () = expired => None,
+/// Passes the cluster's clock setting to `on_setting`, again and again. Returns if the cluster has no adjustable clock,
+/// or if no node responds.
+pub(crate) async fn watch(target: &Target, mut on_setting: impl FnMut(ClusterClock)) {
+    while let Some(setting) = first_status(target).await.and_then(|status| status.clock) {
+        on_setting(setting);
+        sleep(WATCH_INTERVAL).await;
     }
 }
 

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use raftdeck_shared::{
     client::{BulkAction, Client},
+    cluster_time,
     query::Query,
     wire::{CountDependentsRequest, ListRequest},
 };
@@ -52,9 +53,9 @@ pub(crate) async fn count(selection: &Selection, action: BulkAction, target: &Ta
     if !matches!(action, BulkAction::Cancel | BulkAction::Terminate | BulkAction::Retry) {
         return Dependents::Counted(0);
     }
-    match tokio::time::timeout(COUNT_TIMEOUT, read_and_count(selection, action, target)).await {
-        Ok(Ok(dependents)) => dependents,
-        Ok(Err(_)) | Err(_) => Dependents::Unknown,
+    match cluster_time::timeout(COUNT_TIMEOUT, Box::pin(read_and_count(selection, action, target))).await {
+        Some(Ok(dependents)) => dependents,
+        Some(Err(_)) | None => Dependents::Unknown,
     }
 }
 

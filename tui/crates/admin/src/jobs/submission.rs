@@ -9,22 +9,20 @@ use std::{
 use raftdeck_cluster::world::submit_step::{Step, SubmitOutcome};
 use raftdeck_shared::{
     client::{AttemptListener, Client, ClientError, error_of_attempt, jobs},
+    cluster_time,
     wire::{NewJob, SubmitRequest, Submitted},
 };
 use raftdeck_text::cells::clean;
 
 use crate::{
     caller::Caller,
-    connect::{CALL_TIMEOUT, Target, time},
+    connect::{CALL_TIMEOUT, Target},
     failure::Failure,
 };
 
 /// Timeout for a submit without retries. A leader that has lost its majority only answers when it steps down, which
 /// takes up to two election timeouts.
 const ONCE_TIMEOUT: Duration = Duration::from_secs(20);
-
-/// How long the console's client waits, in real time, while the cluster's clock is stopped.
-const STOPPED_CLOCK_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// Submits a job the way an application does: follows redirects to the leader, and retries until it gets an answer or
 /// times out.
@@ -34,14 +32,7 @@ pub async fn with_retries(target: &Target, job: NewJob) -> Result<Submitted, Fai
         target.interactive_client()?.with_sessions(target.sessions.clone()).with_listener(reporter.clone());
     // The timeout must cover a failover, which takes much longer in slow motion.
     let limit = if is_slow_motion(target) { 3 * CALL_TIMEOUT } else { CALL_TIMEOUT };
-    // In the console, the user can stop the cluster's clock. We then measure `limit` on that clock, and give the client
-    // a real-time timeout that is long enough not to interfere.
-    let outcome = if follows_clock(target) {
-        let submit = Box::pin(client.submit(job, STOPPED_CLOCK_TIMEOUT));
-        time::timeout(target, limit, submit).await.unwrap_or_else(|| Err(no_reply(limit)))
-    } else {
-        client.submit(job, limit).await
-    };
+    let outcome = client.submit(job, limit).await;
     reporter.ended(&outcome);
     Ok(outcome?)
 }
@@ -55,16 +46,11 @@ pub async fn once(target: &Target, node: &str, job: NewJob) -> Result<Submitted,
     let mut service = jobs(target.credentials.channel(&api).map_err(|error| error.to_string())?);
     let reporter = Reporter::new(target);
     reporter.sent(&api);
-    let outcome = match time::timeout(
-        target,
-        ONCE_TIMEOUT,
-        service.submit(SubmitRequest { job: Some(job), session: None }),
-    )
-    .await
-    {
+    let submit = Box::pin(service.submit(SubmitRequest { job: Some(job), session: None }));
+    let outcome = match cluster_time::timeout(ONCE_TIMEOUT, submit).await {
         Some(Ok(reply)) => reply.into_inner().job.ok_or_else(|| ClientError::Unknown("the reply has no job".into())),
         Some(Err(status)) => Err(error_of_attempt(&status)),
-        None => Err(no_reply(ONCE_TIMEOUT)),
+        None => Err(ClientError::Unknown(format!("no reply within {} s", ONCE_TIMEOUT.as_secs()))),
     };
     reporter.ended(&outcome);
     outcome.map_err(|error| match error {
@@ -75,16 +61,6 @@ pub async fn once(target: &Target, node: &str, job: NewJob) -> Result<Submitted,
 
 fn is_slow_motion(target: &Target) -> bool {
     target.file.as_ref().is_some_and(|file| file.timing.is_slow_motion())
-}
-
-/// Returns true if our timeout runs on the cluster's clock, which is the case in the console in slow motion. Individual
-/// attempts then rely on the nodes' own timeouts.
-fn follows_clock(target: &Target) -> bool {
-    is_slow_motion(target) && !target.caller.is_command_line()
-}
-
-fn no_reply(limit: Duration) -> ClientError {
-    ClientError::Unknown(format!("no reply within {} s", limit.as_secs()))
 }
 
 /// Reports the steps of a submit to the caller.
@@ -125,10 +101,6 @@ impl Reporter {
 }
 
 impl AttemptListener for Reporter {
-    fn attempt_timeout_min(&self) -> Duration {
-        if follows_clock(&self.target) { STOPPED_CLOCK_TIMEOUT } else { Duration::ZERO }
-    }
-
     fn sent(&self, address: &str) {
         self.show(Step::Sent { api: clean(address) });
     }

@@ -11,7 +11,7 @@ use std::{
     fs,
     io::{self, Read},
     path::{Path, PathBuf},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use anyhow::Context as _;
@@ -24,6 +24,7 @@ use raftdeck_cluster::{health::groups::State, snapshot::Snapshot};
 use raftdeck_jobs::{JobState, limits};
 use raftdeck_shared::{
     client::{Client, ClientError},
+    cluster_time,
     groups::GroupSet,
     ids::JobId,
     moment,
@@ -34,6 +35,7 @@ use raftdeck_shared::{
 };
 use raftdeck_text::{BytesField, excerpt, values};
 use serde::Serialize;
+use tokio::time::Instant;
 
 use super::{
     by_id::JobReport,
@@ -411,7 +413,7 @@ async fn print_results(
     wait: Option<Duration>,
     out: &Out,
 ) -> Result<(), Failure> {
-    let deadline = wait.map(|timeout| Instant::now() + timeout);
+    let deadline = wait.map(|timeout| cluster_time::now() + timeout);
     let mut first_failure = None;
     for (job, file) in submitted {
         let file = file.as_ref().map(|path| path.display().to_string());
@@ -483,7 +485,7 @@ fn report<'a>(job: &Submitted, ended: Option<&'a Job>, file: Option<String>) -> 
 /// last known state.
 pub async fn wait_final(client: &Client, job: &Submitted, deadline: Instant) -> Result<Job, Failure> {
     let Submitted { id, index, .. } = *job;
-    let last_seen = match client.wait(JobId(id), deadline.saturating_duration_since(Instant::now())).await {
+    let last_seen = match client.wait(JobId(id), cluster_time::until(deadline)).await {
         Ok(Some(finished)) => return Ok(finished),
         Ok(None) => client.get(JobId(id), index, CALL_TIMEOUT).await.ok().and_then(|reply| reply.job),
         Err(refused @ ClientError::Refused { .. }) => return Err(refused.into()),

@@ -1,13 +1,14 @@
 //! Reads and writes the key `x` on a chosen node, for a demonstration in slow motion.
 //!
-//! We bypass the normal key-value client, because each call must go to exactly one node, without retries, and must time
-//! out by the cluster's clock. Without retries we need no session either, so a read adds nothing to the log.
+//! We bypass the normal key-value client, because each call must go to exactly one node, without retries.
+//! Without retries we need no session either, so a read adds nothing to the log.
 
 use std::time::Duration;
 
 use raftdeck_cluster::world::calls::{Outcome, Request as Call, shortened};
 use raftdeck_shared::{
     client::{Channel, ClientError, error_of_attempt},
+    cluster_time,
     etcd::{
         REGISTER_KEY,
         etcdserverpb::{PutRequest, RangeRequest, kv_client::KvClient},
@@ -17,7 +18,7 @@ use raftdeck_shared::{
 use raftdeck_text::cells::clean;
 use tonic::{Code, Request, Status};
 
-use crate::connect::{Target, one_node::for_group, time};
+use crate::connect::{Target, one_node::for_group};
 
 /// Timeout for a call. A node that is frozen or cut off may take this long.
 pub const TIMEOUT: Duration = Duration::from_secs(20);
@@ -31,7 +32,7 @@ pub async fn call(target: &Target, api: &str, group: Option<GroupId>, call: Call
         Ok(channel) => channel,
         Err(error) => return Outcome::Refused(clean(&error.to_string())),
     };
-    match time::timeout(target, TIMEOUT, send(KvClient::new(channel), group, call)).await {
+    match cluster_time::timeout(TIMEOUT, Box::pin(send(KvClient::new(channel), group, call))).await {
         Some(Ok(done)) => done,
         Some(Err(status)) if status.code() == Code::Unavailable && status.message() == NO_LEADER => {
             Outcome::Refused("no leader with a majority".into())
@@ -44,7 +45,7 @@ pub async fn call(target: &Target, api: &str, group: Option<GroupId>, call: Call
     }
 }
 
-async fn send(mut node: KvClient<Channel>, group: Option<GroupId>, call: Call) -> Result<Outcome, Status> {
+pub(crate) async fn send(mut node: KvClient<Channel>, group: Option<GroupId>, call: Call) -> Result<Outcome, Status> {
     if let Call::Write(value) = call {
         let put = PutRequest { key: REGISTER_KEY.into(), value: value.to_string().into(), ..PutRequest::default() };
         let header = node.put(for_group(Request::new(put), group)).await?.into_inner().header;

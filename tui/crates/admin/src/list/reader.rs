@@ -11,6 +11,7 @@ use futures_util::future::join_all;
 use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_shared::{
     client::{self, Channel, Client, ClientError},
+    cluster_time,
     groups::GroupSet,
     ids::{GroupId, NodeId},
     wire::admin_client::AdminClient,
@@ -118,9 +119,9 @@ impl Reader {
         call: impl FnOnce(AdminClient<Channel>, Request<M>) -> F,
     ) -> Result<T, Status> {
         let admin = client::admin(self.channel(address).map_err(Status::unauthenticated)?);
-        let reply = tokio::time::timeout(self.timeout, call(admin, for_group(Request::new(message), group))).await;
-        let timed_out = |_| Status::deadline_exceeded(format!("no answer within {} s", self.timeout.as_secs()));
-        reply.map_err(timed_out)?.map(Response::into_inner)
+        let reply = Box::pin(call(admin, for_group(Request::new(message), group)));
+        let timed_out = || Status::deadline_exceeded(format!("no answer within {} s", self.timeout.as_secs()));
+        cluster_time::timeout(self.timeout, reply).await.ok_or_else(timed_out)?.map(Response::into_inner)
     }
 
     /// Returns the cached connection to a node, creating it on first use.

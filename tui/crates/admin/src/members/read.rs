@@ -1,10 +1,11 @@
 //! Reads the membership from the leader, begins membership changes, and waits for them to finish.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use raftdeck_cluster::snapshot::{Snapshot, node_names::find_node};
 use raftdeck_shared::{
     client::{Client, ClientError},
+    cluster_time,
     plain::plain,
     wire::{self, MemberRole, MembersReply},
 };
@@ -61,8 +62,8 @@ pub async fn begin(
     is_begun: impl Fn(&MembersReply) -> bool,
     send_request: impl AsyncFn(Duration) -> Result<wire::ChangeReply, ClientError>,
 ) -> Result<(), ClientError> {
-    let deadline = Instant::now() + timeout;
-    let time_left = || deadline.saturating_duration_since(Instant::now()).min(CALL_TIMEOUT);
+    let deadline = cluster_time::now() + timeout;
+    let time_left = || cluster_time::until(deadline).min(CALL_TIMEOUT);
     let mut unknown_outcome = None;
     loop {
         match send_request(time_left()).await {
@@ -84,10 +85,10 @@ pub async fn until<T>(
     timeout: Duration,
     mut check: impl FnMut(&MembersReply) -> Result<PollResult<T>, Failure>,
 ) -> Result<T, Failure> {
-    let deadline = Instant::now() + timeout;
+    let deadline = cluster_time::now() + timeout;
     let mut last_reason = None;
     poll::until(timeout, async || {
-        let left = deadline.saturating_duration_since(Instant::now());
+        let left = cluster_time::until(deadline);
         let state = match client.members(left.min(CALL_TIMEOUT)).await {
             Ok(members) => check(&members)?,
             Err(refused @ ClientError::Refused { .. }) => return Err(refused.into()),

@@ -22,6 +22,7 @@ use raftdeck_cluster::{
         node::Node,
     },
 };
+use raftdeck_shared::cluster_time;
 use raftdeck_text::cells::clean;
 use ratatui::{buffer::Buffer, layout::Rect};
 use tokio::{
@@ -252,6 +253,9 @@ impl EventLoop {
             // Tell the node tasks what the screen now needs: how often to poll the keys, and which group to watch.
             if let Some(rpc) = &self.rpc {
                 rpc.set_key_poll_interval(self.model.key_poll_interval());
+                // Every command and read of this process waits while time is stopped.
+                let live = &self.model.live;
+                cluster_time::follow_nodes(live.has_clock().then(|| live.clock.newest()));
             }
             self.sender.select(self.model.live.selected);
             self.record();

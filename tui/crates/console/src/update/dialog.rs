@@ -115,12 +115,12 @@ fn confirm_key(model: &mut Model, mut confirm: Confirm, key: &KeyEvent) -> Vec<E
         Ok(preview) => preview.as_ref().is_some_and(Preview::needs_phrase),
         Err(why) => return commands::effects_or_warn(model, Err(format!("nothing was done: {why}"))),
     };
-    let is_pause = model.keys.bindings_of(key).any(|row| row.binding.name == "pause");
+    let is_key = |name| model.keys.bindings_of(key).any(|row| row.binding.name == name);
+    let waits_for_time = confirm.lookup.is_some() && model.is_time_stopped() && model.may_set_clock();
     match key.code {
         // The lookup is a read, which needs time to run.
-        _ if confirm.lookup.is_some() && is_pause && model.is_time_stopped() && model.may_set_clock() => {
-            clock::toggle(model);
-        }
+        _ if waits_for_time && is_key("pause") => clock::toggle(model),
+        _ if waits_for_time && is_key("event-on") => clock::step(model, clock::QUIET_PERIOD_MS),
         KeyCode::Char('n') if !needs_phrase => return cancel(model),
         // We are still looking up what the command would affect, so the operator can only cancel.
         _ if confirm.lookup.is_some() => {}

@@ -1,18 +1,23 @@
 //! Cluster time, the clock behind Raft timers, messages in flight, leases, faults and request timeouts.
 //!
-//! This is normally real time. If the node runs in slow motion with faults enabled, a console can pause the clock or
+//! This is normally real time. If the nodes run in slow motion with faults enabled, a console can pause the clock or
 //! change its speed by sending a *setting*. Each setting has a *lease*, after which the speed returns to normal.
 //! Connections, observers and credentials always use real time. Like the wall clock, cluster time is global to the
-//! process.
+//! process, so the clients and workers inside a node or a console follow it too.
 //!
 //! Invariants:
 //! - Without [`allow_control`], each function only adds one atomic load to its real-time equivalent.
 //! - [`now`] never jumps. A setting only changes its speed, and only until the setting's lease expires.
 //! - [`unix_ms`] is computed from the shared setting, so nodes do not drift apart however often time is paused.
 
-use std::{sync::OnceLock, time::Duration};
+use std::{
+    sync::{
+        OnceLock,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::{Duration, UNIX_EPOCH},
+};
 
-use raftdeck_shared::wire::ClusterClock;
 use raftdeck_types::{LogTime, Millis, WallTime};
 use thiserror::Error;
 use tokio::{
@@ -20,14 +25,20 @@ use tokio::{
     time::{self, Instant},
 };
 
-use crate::clock::wall_ms;
+use crate::wire::ClusterClock;
 
 const SPEED_PERCENT_MAX: u32 = 1000;
 
 /// Maximum time from now until a setting's lease expires. This also bounds how far off a console's clock can be.
 const LEASE_MS_MAX: Millis = Millis(15_000);
 
+/// Longer than any presenter stops the clock.
+const STOP_MAX: Duration = Duration::from_secs(3600);
+
 static CONTROLLED: OnceLock<ControlledClock> = OnceLock::new();
+
+/// False again once a console has switched to an ordinary cluster. The clock stays, so that it never jumps.
+static IS_CONTROLLED: AtomicBool = AtomicBool::new(false);
 
 /// Why a setting was refused.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -43,11 +54,32 @@ pub enum ClockError {
 /// Allows consoles to control the clock. Call this before starting any timers.
 pub fn allow_control() {
     CONTROLLED.get_or_init(ControlledClock::new);
+    IS_CONTROLLED.store(true, Ordering::Relaxed);
 }
 
 #[must_use]
 pub fn is_controlled() -> bool {
-    CONTROLLED.get().is_some()
+    IS_CONTROLLED.load(Ordering::Relaxed)
+}
+
+/// Makes a client's process follow the setting that the nodes report. `None` means that they run in real time.
+pub fn follow_nodes(setting: Option<ClusterClock>) {
+    if setting.is_some() {
+        allow_control();
+        follow_peer(setting);
+    } else {
+        IS_CONTROLLED.store(false, Ordering::Relaxed);
+    }
+}
+
+/// Returns the real time that `limit` may take, for a timer that cannot follow this clock, such as that of gRPC.
+#[must_use]
+pub fn real_limit(limit: Duration) -> Duration {
+    if is_controlled() { limit.saturating_add(STOP_MAX) } else { limit }
+}
+
+fn wall_ms() -> WallTime {
+    WallTime::ZERO + Millis::from(UNIX_EPOCH.elapsed().unwrap_or_default())
 }
 
 /// Returns the latest setting, or `None` if clock control is not allowed.
@@ -78,6 +110,18 @@ pub fn now() -> Instant {
     CONTROLLED.get().map_or_else(Instant::now, ControlledClock::now)
 }
 
+/// Returns the cluster time that has passed since a result of [`now`].
+#[must_use]
+pub fn since(start: Instant) -> Duration {
+    now().saturating_duration_since(start)
+}
+
+/// Returns the cluster time that is left until `deadline`.
+#[must_use]
+pub fn until(deadline: Instant) -> Duration {
+    deadline.saturating_duration_since(now())
+}
+
 /// Returns this node's reading of log time. It lags the wall clock by the time spent paused.
 #[must_use]
 pub fn unix_ms() -> LogTime {
@@ -94,7 +138,10 @@ pub async fn sleep_until(deadline: Instant) {
 }
 
 pub async fn sleep(duration: Duration) {
-    sleep_until(now() + duration).await;
+    match now().checked_add(duration) {
+        Some(deadline) => sleep_until(deadline).await,
+        None => std::future::pending().await,
+    }
 }
 
 /// Runs `work`, or returns `None` if it takes longer than `limit` in cluster time.
