@@ -55,6 +55,7 @@ fn recorded(mut builder: Builder, set: &FileDescriptorSet) -> Builder {
     }
     builder =
         builder.boxed(".raftdeck.v1.NewJob.fence").boxed(".raftdeck.v1.Job.progress").boxed(".raftdeck.v1.Job.options");
+    builder = builder.boxed(".raftdeck.v1.EntrySummary.members");
     // Only an export asks for these.
     builder = builder.field_attribute(".raftdeck.v1.Job.options", "#[serde(skip)]");
     // A frame is only moved once, so boxing would gain nothing.
@@ -70,6 +71,9 @@ fn recorded(mut builder: Builder, set: &FileDescriptorSet) -> Builder {
         ("NodeStatus.needs_restart", "Vec::is_empty"),
         ("Problem.fix_host", "String::is_empty"),
         ("EntrySummary.x", "Option::is_none"),
+        ("EntrySummary.members", "Option::is_none"),
+        ("EntrySummary.job", "Option::is_none"),
+        ("SentMessage.has_content", "std::ops::Not::not"),
         ("Problem.resource", "String::is_empty"),
         ("ChangeScheduleRequest.run", "std::ops::Not::not"),
         ("OperatorRequest.config_change", "String::is_empty"),

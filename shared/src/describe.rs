@@ -11,9 +11,9 @@ use crate::{
     states::from_number,
     wire::{
         Cause, ChangeScheduleRequest, ChangeUserRequest, DiskDamaged, DiskRepaired, EntryPurpose, Fault, FaultEnd,
-        Membership, MessageError, MessageRefused, Observation, Reason, Replication, Role, Standing, StoredRecord,
-        Topic, VoteRefusal, change_schedule_request::Change, observation::What, operator_request::Request,
-        place_request::Change as Place, shortfall,
+        MembersChange, MembersStep, Membership, MessageError, MessageRefused, Observation, Reason, Replication, Role,
+        Standing, StopReason, StoredRecord, Topic, VoteRefusal, change_schedule_request::Change, observation::What,
+        operator_request::Request, place_request::Change as Place, shortfall,
     },
 };
 
@@ -143,28 +143,47 @@ pub fn describe(observation: &Observation, names: Names<'_>) -> Option<String> {
         }
         What::FaultStarted(fault) => describe_fault(&node, fault, names, ""),
         What::FaultEnded(fault) => describe_fault(&node, fault, names, "ended"),
+        What::AttemptStopped(stopped) => format!("{node} stops job {}: {}", stopped.job, stop_reason(stopped.reason())),
         What::Job(event) => format!("{node}: {}", job_events::describe(event)?),
         What::Note(text) => format!("{node} {text}"),
     })
 }
 
-/// Returns the word for a log entry with this purpose.
+/// Returns the word for a log entry, or `None` if it is only housekeeping, such as a session or a renewal.
 #[must_use]
-pub fn purpose(purpose: EntryPurpose) -> &'static str {
+pub fn entry(purpose: EntryPurpose, members: Option<&MembersChange>) -> Option<&'static str> {
     match purpose {
-        EntryPurpose::Submit => "job",
-        EntryPurpose::Complete => "done",
-        EntryPurpose::Fail => "fail",
-        EntryPurpose::Claim => "claim",
-        EntryPurpose::Renew => "renew",
-        EntryPurpose::Keys => "write",
-        EntryPurpose::Session => "session",
-        EntryPurpose::Worker => "worker",
-        EntryPurpose::Audit => "audit",
-        EntryPurpose::Time => "time",
-        EntryPurpose::NewLeader => "no-op",
-        EntryPurpose::Membership => "members",
-        EntryPurpose::Other | EntryPurpose::Unspecified => "other",
+        EntryPurpose::Submit => Some("job"),
+        EntryPurpose::Complete => Some("done"),
+        EntryPurpose::Fail => Some("fail"),
+        EntryPurpose::Claim => Some("claim"),
+        EntryPurpose::Keys => Some("write"),
+        EntryPurpose::NewLeader => Some("no-op"),
+        EntryPurpose::Membership => members.map(|change| match change.step() {
+            MembersStep::Learner if change.joining.is_empty() => "-learner",
+            MembersStep::Learner => "+learner",
+            MembersStep::Joint => "old+new",
+            MembersStep::New | MembersStep::Unspecified => "new",
+        }),
+        EntryPurpose::Renew
+        | EntryPurpose::Session
+        | EntryPurpose::Worker
+        | EntryPurpose::Audit
+        | EntryPurpose::Time
+        | EntryPurpose::Other
+        | EntryPurpose::Unspecified => None,
+    }
+}
+
+/// Says why a node has stopped an attempt.
+#[must_use]
+pub fn stop_reason(reason: StopReason) -> &'static str {
+    match reason {
+        StopReason::Cancelled => "the job was cancelled",
+        StopReason::Shutdown => "the node is shutting down",
+        StopReason::LeaseLost => "its lease is lost",
+        StopReason::LeaseUnrenewed => "it could not renew its lease",
+        StopReason::Unspecified => "for an unknown reason",
     }
 }
 
@@ -224,7 +243,7 @@ pub fn kind(what: &What) -> (&'static str, Topic) {
         What::Operator(_) => ("operator", Topic::Node),
         What::PeerConnected(_) | What::PeerDisconnected(_) => ("link", Topic::Links),
         What::FaultStarted(_) | What::FaultEnded(_) => ("fault", Topic::Faults),
-        What::Job(_) => ("job", Topic::Jobs),
+        What::Job(_) | What::AttemptStopped(_) => ("job", Topic::Jobs),
         What::Note(_) => ("note", Topic::Unspecified),
     }
 }
@@ -396,6 +415,7 @@ fn cause_suffix(cause: Option<&Cause>, names: Names<'_>) -> String {
         Reason::Removed => "no longer a member".into(),
         Reason::RolledBack => "it has gone back in time".into(),
         Reason::Transfer => format!("{} hands leadership over", node()),
+        Reason::Fault => "an injected fault, without a pre-vote".into(),
         Reason::Answer => "it rejected an append".into(),
         Reason::NoAnswer => "messages were lost".into(),
         Reason::NewLeader => "a new leader".into(),

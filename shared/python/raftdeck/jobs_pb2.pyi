@@ -1209,14 +1209,16 @@ class Wait(_message.Message):
     def __init__(self, queue: _Optional[str] = ..., key: _Optional[str] = ..., waiting: _Optional[int] = ..., next: _Optional[int] = ..., behind: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class GetRequest(_message.Message):
-    __slots__ = ("id", "min_index", "wait_ms")
+    __slots__ = ("id", "min_index", "wait_ms", "local")
     ID_FIELD_NUMBER: _ClassVar[int]
     MIN_INDEX_FIELD_NUMBER: _ClassVar[int]
     WAIT_MS_FIELD_NUMBER: _ClassVar[int]
+    LOCAL_FIELD_NUMBER: _ClassVar[int]
     id: int
     min_index: int
     wait_ms: int
-    def __init__(self, id: _Optional[int] = ..., min_index: _Optional[int] = ..., wait_ms: _Optional[int] = ...) -> None: ...
+    local: bool
+    def __init__(self, id: _Optional[int] = ..., min_index: _Optional[int] = ..., wait_ms: _Optional[int] = ..., local: _Optional[bool] = ...) -> None: ...
 
 class GetReply(_message.Message):
     __slots__ = ("job", "applied")

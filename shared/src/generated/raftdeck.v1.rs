@@ -601,7 +601,14 @@ pub struct ClockFault {
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ElectionTimeoutFault {}
+pub struct ElectionTimeoutFault {
+    /// the node begins a new term at once, and the others vote even if they hear a leader
+    #[prost(bool, tag = "1")]
+    pub skips_pre_vote: bool,
+    /// with `skips_pre_vote`: it asks a node a moment later if the bit `id % 64` is set
+    #[prost(fixed64, tag = "2")]
+    pub late_voters: u64,
+}
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2049,6 +2056,9 @@ pub struct GetRequest {
     /// calls.
     #[prost(uint64, tag = "3")]
     pub wait_ms: u64,
+    /// Answers at once from this node's replica, which may be behind, and leaves out what the job waits for.
+    #[prost(bool, tag = "4")]
+    pub local: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct GetReply {
@@ -5548,7 +5558,7 @@ pub struct Observation {
     /// A reader skips a kind that it does not know.
     #[prost(
         oneof = "observation::What",
-        tags = "20, 21, 22, 23, 24, 25, 26, 27, 30, 31, 32, 33, 34, 35, 36, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 51, 52, 53, 50, 60"
+        tags = "20, 21, 22, 23, 24, 25, 26, 27, 30, 31, 32, 33, 34, 35, 36, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 51, 52, 53, 50, 54, 60"
     )]
     pub what: ::core::option::Option<observation::What>,
 }
@@ -5618,6 +5628,8 @@ pub mod observation {
         Operator(::prost::alloc::boxed::Box<super::OperatorRequest>),
         #[prost(message, tag = "50")]
         Job(super::JobsChanged),
+        #[prost(message, tag = "54")]
+        AttemptStopped(super::AttemptStopped),
         /// only in recordings made by release 0.1; no node sends it
         #[prost(string, tag = "60")]
         Note(::prost::alloc::string::String),
@@ -5795,6 +5807,18 @@ pub struct MembershipChanged {
     pub index: u64,
     #[prost(message, optional, tag = "2")]
     pub membership: ::core::option::Option<Membership>,
+}
+/// This node's executor has stopped an attempt before its handler ended.
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AttemptStopped {
+    #[prost(uint64, tag = "1")]
+    pub job: u64,
+    #[prost(uint64, tag = "2")]
+    pub token: u64,
+    #[prost(enumeration = "StopReason", tag = "3")]
+    pub reason: i32,
 }
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(default)]
@@ -6094,6 +6118,10 @@ pub struct SentMessage {
     /// a rejection: the last entry at which the logs may agree
     #[prost(uint64, tag = "16")]
     pub hint: u64,
+    /// a snapshot: a part of its file, rather than the offer
+    #[prost(bool, tag = "17")]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_content: bool,
 }
 /// What a log entry is for. Contains no user data other than `x`.
 #[derive(serde::Serialize, serde::Deserialize)]
@@ -6110,6 +6138,30 @@ pub struct EntrySummary {
     #[prost(string, optional, tag = "8")]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub x: ::core::option::Option<::prost::alloc::string::String>,
+    /// absent if the entry changes no member, but only a directory or an address
+    #[prost(message, optional, boxed, tag = "9")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub members: ::core::option::Option<::prost::alloc::boxed::Box<MembersChange>>,
+    /// the job that the entry completes or fails, if there is only one
+    #[prost(uint64, optional, tag = "10")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub job: ::core::option::Option<u64>,
+}
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MembersChange {
+    #[prost(enumeration = "MembersStep", tag = "1")]
+    pub step: i32,
+    #[prost(uint64, repeated, tag = "2")]
+    pub joining: ::prost::alloc::vec::Vec<u64>,
+    #[prost(uint64, repeated, tag = "3")]
+    pub leaving: ::prost::alloc::vec::Vec<u64>,
+    /// how many nodes vote before the whole change
+    #[prost(uint32, tag = "4")]
+    pub old_voters: u32,
+    #[prost(uint32, tag = "5")]
+    pub new_voters: u32,
 }
 /// Topics by which a reader selects observations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -6224,6 +6276,8 @@ pub enum Reason {
     LogCompacted = 15,
     /// this node has lost entries that a peer knows it had
     RolledBack = 26,
+    /// an injected fault has made this node campaign without a pre-vote
+    Fault = 27,
 }
 impl Reason {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -6249,6 +6303,7 @@ impl Reason {
             Self::NewMember => "REASON_NEW_MEMBER",
             Self::LogCompacted => "REASON_LOG_COMPACTED",
             Self::RolledBack => "REASON_ROLLED_BACK",
+            Self::Fault => "REASON_FAULT",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -6271,6 +6326,7 @@ impl Reason {
             "REASON_NEW_MEMBER" => Some(Self::NewMember),
             "REASON_LOG_COMPACTED" => Some(Self::LogCompacted),
             "REASON_ROLLED_BACK" => Some(Self::RolledBack),
+            "REASON_FAULT" => Some(Self::Fault),
             _ => None,
         }
     }
@@ -6304,6 +6360,43 @@ impl Replication {
             "REPLICATION_PROBING" => Some(Self::Probing),
             "REPLICATION_STREAMING" => Some(Self::Streaming),
             "REPLICATION_SNAPSHOT" => Some(Self::Snapshot),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum StopReason {
+    Unspecified = 0,
+    Cancelled = 1,
+    Shutdown = 2,
+    /// the cluster has refused to renew the lease
+    LeaseLost = 3,
+    /// no renewal has succeeded, and the lease is about to end
+    LeaseUnrenewed = 4,
+}
+impl StopReason {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "STOP_REASON_UNSPECIFIED",
+            Self::Cancelled => "STOP_REASON_CANCELLED",
+            Self::Shutdown => "STOP_REASON_SHUTDOWN",
+            Self::LeaseLost => "STOP_REASON_LEASE_LOST",
+            Self::LeaseUnrenewed => "STOP_REASON_LEASE_UNRENEWED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "STOP_REASON_UNSPECIFIED" => Some(Self::Unspecified),
+            "STOP_REASON_CANCELLED" => Some(Self::Cancelled),
+            "STOP_REASON_SHUTDOWN" => Some(Self::Shutdown),
+            "STOP_REASON_LEASE_LOST" => Some(Self::LeaseLost),
+            "STOP_REASON_LEASE_UNRENEWED" => Some(Self::LeaseUnrenewed),
             _ => None,
         }
     }
@@ -6377,6 +6470,8 @@ pub enum MessageKind {
     TimeoutNow = 10,
     /// the last entry in the snapshot
     Snapshot = 11,
+    /// the same
+    SnapshotWanted = 12,
 }
 impl MessageKind {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -6397,6 +6492,7 @@ impl MessageKind {
             Self::HeartbeatReply => "MESSAGE_KIND_HEARTBEAT_REPLY",
             Self::TimeoutNow => "MESSAGE_KIND_TIMEOUT_NOW",
             Self::Snapshot => "MESSAGE_KIND_SNAPSHOT",
+            Self::SnapshotWanted => "MESSAGE_KIND_SNAPSHOT_WANTED",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -6414,6 +6510,42 @@ impl MessageKind {
             "MESSAGE_KIND_HEARTBEAT_REPLY" => Some(Self::HeartbeatReply),
             "MESSAGE_KIND_TIMEOUT_NOW" => Some(Self::TimeoutNow),
             "MESSAGE_KIND_SNAPSHOT" => Some(Self::Snapshot),
+            "MESSAGE_KIND_SNAPSHOT_WANTED" => Some(Self::SnapshotWanted),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum MembersStep {
+    Unspecified = 0,
+    /// a learner joins or leaves
+    Learner = 1,
+    /// both the old and the new voters need a majority
+    Joint = 2,
+    /// only the new voters count
+    New = 3,
+}
+impl MembersStep {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "MEMBERS_STEP_UNSPECIFIED",
+            Self::Learner => "MEMBERS_STEP_LEARNER",
+            Self::Joint => "MEMBERS_STEP_JOINT",
+            Self::New => "MEMBERS_STEP_NEW",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "MEMBERS_STEP_UNSPECIFIED" => Some(Self::Unspecified),
+            "MEMBERS_STEP_LEARNER" => Some(Self::Learner),
+            "MEMBERS_STEP_JOINT" => Some(Self::Joint),
+            "MEMBERS_STEP_NEW" => Some(Self::New),
             _ => None,
         }
     }

@@ -217,7 +217,7 @@ async fn get(call: HttpCall, Wait { wait }: Wait) -> Result<Job, Error> {
     };
     let request = || {
         let wait_ms = duration::millis(deadline.saturating_duration_since(Instant::now()));
-        wire::GetRequest { id, min_index: 0, wait_ms }
+        wire::GetRequest { id, wait_ms, ..Default::default() }
     };
     // The leader does the waiting, but it may answer early, so poll until the deadline.
     let job = loop {

@@ -10,16 +10,16 @@ mod succession;
 
 use std::sync::Arc;
 
-use raftdeck_platform::{
-    cluster_time::{self, ClockError},
-    faults::FaultError,
-};
+use raftdeck_platform::faults::FaultError;
 use raftdeck_raft::Index;
 use raftdeck_replica::{
     codec::message::entry_to_wire,
     status::{add_statistics, named_queues, page_of_queues},
 };
-use raftdeck_shared::wire::{self, admin_server::Admin, operator_request::Request as AuditedRequest};
+use raftdeck_shared::{
+    cluster_time::{self, ClockError},
+    wire::{self, admin_server::Admin, operator_request::Request as AuditedRequest},
+};
 use raftdeck_users::{Role, Token, audit::Outcome};
 use tonic::{Request, Response, Status};
 

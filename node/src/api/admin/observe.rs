@@ -6,9 +6,10 @@
 use std::{sync::Arc, time::Duration};
 
 use raftdeck_keys::{Access, Span};
-use raftdeck_platform::{clock::wall_ms, cluster_time, telemetry::observer::Page};
+use raftdeck_platform::{clock::wall_ms, telemetry::observer::Page};
 use raftdeck_replica::{codec::summary, group::Replica, key_summary::value_of_x};
 use raftdeck_shared::{
+    cluster_time,
     describe::kind,
     etcd::REGISTER_KEY,
     task,

@@ -6,14 +6,18 @@ use futures_util::{TryFutureExt as _, future::BoxFuture};
 use raftdeck_cross_group::{LocalGroup as _, dependencies::add_relatives, lookups::readings_for};
 use raftdeck_diagnosis::waiting::Inspection;
 use raftdeck_jobs::{JobId, Op, Reply};
-use raftdeck_platform::cluster_time;
-use raftdeck_replica::group::{Applied, Prediction, audited::outcome_of_jobs};
-use raftdeck_shared::wire::{self, answer::Outcome, call};
+use raftdeck_replica::{
+    codec::job::job_to_wire,
+    group::{Applied, Prediction, audited::outcome_of_jobs},
+};
+use raftdeck_shared::{
+    cluster_time,
+    wire::{self, answer::Outcome, call},
+};
 use tonic::Status;
 
 use super::{
     across::forward::Forwarder,
-    convert::job_to_wire,
     group::{Group, no_job},
     operations::{self, Details, Prepared},
     payloads,
@@ -136,12 +140,14 @@ impl Leader {
     ) -> BoxFuture<'a, Result<wire::GetReply, Status>> {
         Box::pin(async move {
             let id = JobId(request.id);
-            read_barrier(&self.group.context, request.min_index).await?;
+            if !request.local {
+                read_barrier(&self.group.context, request.min_index).await?;
+            }
             let (mut job, mut applied) = self.group.find_existing(id).await?;
             if !caller.principal.may_use(&job.queue) {
                 return Err(no_job(id));
             }
-            if !job.state.is_final() && request.wait_ms > 0 {
+            if !job.state.is_final() && request.wait_ms > 0 && !request.local {
                 drop(job); // Free the payload while we wait.
                 self.group.waiters.wait(id, Duration::from_millis(request.wait_ms)).await;
                 self.group.must_lead().map_err(to_status)?;
@@ -153,7 +159,7 @@ impl Leader {
             };
             let mut wire_job = job_to_wire(&job, skipped.unwrap_or_default(), true);
             // For an unfinished job, add its dependencies and dependents, and the reason why it is waiting.
-            if !job.state.is_final() {
+            if !job.state.is_final() && !request.local {
                 add_relatives(&self.forwarder, &self.group, &mut wire_job, caller).await.map_err(to_status)?;
                 let executors = crate::status::problems::executors(&self.group.context);
                 let elsewhere = self.group.context.problems.workers_outside(self.group.id());

@@ -12,10 +12,12 @@ use raftdeck_cross_group::{
     schedule_names,
 };
 use raftdeck_jobs::{JobId, Op, OutboxBatch, Parent, Readings, Reply, Submit};
-use raftdeck_platform::cluster_time;
 use raftdeck_raft::GroupId;
 use raftdeck_replica::group::Applied;
-use raftdeck_shared::wire::{self, forward_request::Method};
+use raftdeck_shared::{
+    cluster_time,
+    wire::{self, forward_request::Method},
+};
 use tonic::Code;
 
 use super::{leader::Leader, operations::Details};

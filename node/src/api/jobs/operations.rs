@@ -10,11 +10,11 @@ use raftdeck_jobs::{
     JobState, LeaseRefusal, Name, Op, PauseOutcome, PauseQueue, Purge, Release, Reply, Retry, RetryOutcome,
     RetryRefusal, SendEvent, Settled, Submitted,
 };
-use raftdeck_platform::cluster_time;
 use raftdeck_raft::Index;
 use raftdeck_replica::group::Applied;
 use raftdeck_shared::{
     client::CLAIM_WAIT_MAX,
+    cluster_time,
     operations::{Declared, Queues},
     wire::{self, answer::Outcome, call},
 };

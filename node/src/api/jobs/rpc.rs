@@ -99,7 +99,7 @@ impl Jobs for JobsService {
 
     async fn get(&self, request: Request<wire::GetRequest>) -> Answer<wire::GetReply> {
         let caller = Caller::from_request(&request);
-        if self.router.must_forward(&request) {
+        if self.router.must_forward(&request) && !request.get_ref().local {
             return self.forwarder.get(*request.get_ref(), &caller).await.map(Response::new);
         }
         let group = self.router.for_groups(&request, GroupSet::of_job(request.get_ref().id, self.router.count()))?;

@@ -166,6 +166,7 @@ fn cause_to_wire(tick: Duration, cause: Cause) -> wire::Cause {
         Cause::LeaderGone { leader } => with_node(Reason::LeaderGone, leader),
         Cause::PreVoteWon { votes } => with_votes(Reason::PreVoteWon, votes),
         Cause::ElectionWon { votes } => with_votes(Reason::ElectionWon, votes),
+        Cause::Ordered => plain(Reason::Fault),
         Cause::CampaignLost => plain(Reason::ElectionLost),
         Cause::HigherTerm { from, .. } => with_node(Reason::HigherTerm, from),
         Cause::OtherLeads { leader, .. } => with_node(Reason::OtherLeader, leader),

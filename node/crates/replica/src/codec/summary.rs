@@ -1,12 +1,15 @@
 //! Summarises messages and log entries for observers. A summary shows the kind, but none of the data. The one
 //! exception is the value of the key `x` in a demonstration.
 
+use std::collections::BTreeSet;
+
 use raftdeck_keys::{Action, Op as KeysOp};
-use raftdeck_raft::{Entry, EntryKind, Index, Raft};
+use raftdeck_raft::{Entry, EntryKind, Index, Membership, NodeId, Raft};
 use raftdeck_shared::{
     etcd::REGISTER_KEY,
     wire::{
-        EntryPurpose, EntrySummary, MessageKind, RaftMessage, SentMessage, append_reply::Outcome, raft_message::Body,
+        EntryPurpose, EntrySummary, MembersChange, MembersStep, MessageKind, RaftMessage, SentMessage,
+        append_reply::Outcome, raft_message::Body,
     },
 };
 
@@ -21,7 +24,7 @@ const ENTRIES_MAX: u64 = 12;
 /// We don't decode entries larger than this, because doing so would block the replica.
 const ENTRY_BYTES_MAX: usize = 16 << 10;
 
-/// Summarises a message, leaving its time and delivery outcome unset. Returns `None` for repairs and chunk requests.
+/// Summarises a message, leaving its time and delivery outcome unset. Returns `None` for repairs.
 #[must_use]
 pub fn of_message(message: &RaftMessage) -> Option<SentMessage> {
     let RaftMessage { group, from, to, term, message_id, .. } = *message;
@@ -53,8 +56,8 @@ pub fn of_message(message: &RaftMessage) -> Option<SentMessage> {
         Body::HeartbeatReply(_) => summary(MessageKind::HeartbeatReply, 0),
         Body::TimeoutNow(_) => summary(MessageKind::TimeoutNow, 0),
         Body::SnapshotOffer(offer) => summary(MessageKind::Snapshot, offer.index),
-        Body::SnapshotChunk(chunk) => summary(MessageKind::Snapshot, chunk.index),
-        Body::SnapshotWanted(_) => return None,
+        Body::SnapshotChunk(chunk) => SentMessage { has_content: true, ..summary(MessageKind::Snapshot, chunk.index) },
+        Body::SnapshotWanted(wanted) => summary(MessageKind::SnapshotWanted, wanted.index),
     })
 }
 
@@ -63,24 +66,64 @@ pub fn of_message(message: &RaftMessage) -> Option<SentMessage> {
 pub fn of_last_entries(raft: &Raft, with_x: bool) -> Vec<EntrySummary> {
     let (last, _) = raft.log().last();
     let first = Index(last.0.saturating_sub(ENTRIES_MAX) + 1);
-    raft.log().range(first, last).iter().filter_map(|entry| of_entry(entry, with_x)).collect()
+    raft.log().range(first, last).iter().filter_map(|entry| of_entry(raft, entry, with_x)).collect()
 }
 
 /// Summarises an entry, or returns `None` if it is too large or cannot be decoded. If its calls have different
 /// purposes, we take the one that sorts first.
-fn of_entry(entry: &Entry, with_x: bool) -> Option<EntrySummary> {
-    let (purpose, x) = match &entry.kind {
-        EntryKind::Noop => (EntryPurpose::NewLeader, None),
-        EntryKind::Membership(_) => (EntryPurpose::Membership, None),
+fn of_entry(raft: &Raft, entry: &Entry, with_x: bool) -> Option<EntrySummary> {
+    let summary = |purpose: EntryPurpose| EntrySummary {
+        index: entry.index.0,
+        term: entry.term.0,
+        purpose: purpose.into(),
+        ..EntrySummary::default()
+    };
+    Some(match &entry.kind {
+        EntryKind::Noop => summary(EntryPurpose::NewLeader),
+        EntryKind::Membership(after) => {
+            let before = raft.log().membership_at(Index(entry.index.0 - 1));
+            EntrySummary { members: of_members(before, after).map(Box::new), ..summary(EntryPurpose::Membership) }
+        }
         EntryKind::Command(bytes) if bytes.len() > ENTRY_BYTES_MAX => return None,
         EntryKind::Command(bytes) => {
             let calls = Command::decode(bytes).ok()?.calls;
             let purpose = calls.iter().map(|call| purpose_of_op(&call.op)).min()?;
             let x = if with_x { calls.iter().rev().find_map(|call| written_x(&call.op)) } else { None };
-            (purpose, x)
+            let settled = Vec::from_iter(calls.iter().flat_map(|call| settled_jobs(&call.op)));
+            let job = if let [job] = settled[..] { Some(job) } else { None };
+            EntrySummary { x, job, ..summary(purpose) }
         }
+    })
+}
+
+/// Returns the step by which one membership follows another, or `None` if both have the same voters and learners.
+fn of_members(before: &Membership, after: &Membership) -> Option<MembersChange> {
+    let learners = |membership: &Membership| BTreeSet::from_iter(membership.learners.keys().copied());
+    let change = |step: MembersStep, old: &BTreeSet<NodeId>, new: &BTreeSet<NodeId>| MembersChange {
+        step: step.into(),
+        joining: new.difference(old).map(|node| node.0).collect(),
+        leaving: old.difference(new).map(|node| node.0).collect(),
+        old_voters: old.len() as u32,
+        new_voters: new.len() as u32,
     };
-    Some(EntrySummary { index: entry.index.0, term: entry.term.0, purpose: purpose.into(), x })
+    match (before.is_joint(), after.is_joint()) {
+        (false, true) => Some(change(MembersStep::Joint, &after.outgoing, &after.voters)),
+        (true, false) => Some(change(MembersStep::New, &before.outgoing, &after.voters)),
+        _ if learners(before) == learners(after) => None,
+        _ => {
+            let voters = after.voters.len() as u32;
+            let change = change(MembersStep::Learner, &learners(before), &learners(after));
+            Some(MembersChange { old_voters: voters, new_voters: voters, ..change })
+        }
+    }
+}
+
+fn settled_jobs(op: &GroupOp) -> Vec<u64> {
+    match op {
+        GroupOp::Jobs(raftdeck_jobs::Op::Ack(acks)) => acks.acks.iter().map(|ack| ack.job.0).collect(),
+        GroupOp::Jobs(raftdeck_jobs::Op::Fail(all)) => all.failures.iter().map(|failure| failure.job.0).collect(),
+        _ => Vec::new(),
+    }
 }
 
 /// Returns the start of the value, if the operation is a plain put of the key `x`.

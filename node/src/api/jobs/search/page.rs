@@ -12,9 +12,10 @@ use raftdeck_cross_group::{
     search::{Collector, SLICE, Search, Step},
 };
 use raftdeck_jobs::{Job, JobId};
-use raftdeck_platform::cluster_time;
+use raftdeck_replica::codec::job::job_to_wire;
 use raftdeck_shared::{
     client::PAGE_BYTES,
+    cluster_time,
     groups::group_of_job,
     query::{error_line, error_pattern},
     summary::Tally,
@@ -32,11 +33,7 @@ use crate::{
     access::Caller,
     api::{
         call::{peer_error::to_status, read_barrier},
-        jobs::{
-            convert::{ERROR_CHARS, job_to_wire},
-            group::Group,
-            options,
-        },
+        jobs::{convert::ERROR_CHARS, group::Group, options},
     },
 };
 
