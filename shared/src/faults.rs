@@ -7,7 +7,10 @@ use std::{fmt::Write as _, time::Duration};
 
 use raftdeck_types::duration::millis;
 
-use crate::wire::{FaultEffect, LinkFault, fault_spec::Fault};
+use crate::{
+    ids::NodeId,
+    wire::{FaultEffect, LinkFault, fault_spec::Fault},
+};
 
 /// How long a fault lasts if the request does not say. In a throwaway cluster, such a fault lasts until it is healed.
 pub const TTL_DEFAULT: Duration = Duration::from_secs(60);
@@ -130,6 +133,7 @@ pub fn words(fault: &Fault) -> String {
         Fault::Cut(_) => "link cut".into(),
         Fault::OneWayCut(_) => "link cut one way".into(),
         Fault::Pause(_) => "frozen".into(),
+        Fault::ElectionTimeout(timeout) if timeout.skips_pre_vote => "election begins now".into(),
         Fault::ElectionTimeout(_) => "election timeout expires now".into(),
         Fault::Kill(_) | Fault::DiskFull(_) | Fault::LowDisk(_) | Fault::FailedFsync(_) => kind(fault).to_owned(),
     }
@@ -186,6 +190,32 @@ pub fn effect(fault: &Fault, done: &FaultEffect) -> String {
         | Fault::FailedFsync(_)
         | Fault::ElectionTimeout(_)
         | Fault::Clock(_) => "nothing yet".into(),
+    }
+}
+
+/// The voters that a candidate asks a moment later, as `ElectionTimeoutFault.late_voters` has them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LateVoters(pub u64);
+
+impl LateVoters {
+    /// Deals the running `voters` out among the `candidates`, so that each candidate is the first to reach its share.
+    /// With equal delays, the candidate that began first would otherwise get every vote.
+    #[must_use]
+    pub fn of(candidate: NodeId, candidates: &[NodeId], voters: &[NodeId]) -> LateVoters {
+        let others = voters.iter().filter(|voter| !candidates.contains(voter));
+        let of_rivals = others.zip(candidates.iter().cycle()).filter(|(_, first)| **first != candidate);
+        let rivals = candidates.iter().filter(|rival| **rival != candidate);
+        let late = of_rivals.map(|(voter, _)| voter).chain(rivals);
+        LateVoters(late.fold(0, |bits, voter| bits | LateVoters::bit(*voter)))
+    }
+
+    #[must_use]
+    pub fn contains(self, voter: NodeId) -> bool {
+        self.0 & LateVoters::bit(voter) != 0
+    }
+
+    fn bit(voter: NodeId) -> u64 {
+        1 << (voter.0 % u64::from(u64::BITS))
     }
 }
 
@@ -261,5 +291,16 @@ mod tests {
         let clock = Fault::Clock(ClockFault { offset_ms: -5 });
         assert_eq!(words(&clock), "clock 5 ms behind");
         assert_eq!(effect(&clock, &FaultEffect { readings: 2, ..Default::default() }), "read 2 times");
+    }
+
+    #[test]
+    fn each_candidate_asks_its_share_of_the_voters_first() {
+        let voters = [1, 2, 3, 4].map(NodeId);
+        let late = |candidate, candidates: &[NodeId]| {
+            let late = LateVoters::of(NodeId(candidate), candidates, &voters);
+            Vec::from_iter((1..=4).filter(|voter| late.contains(NodeId(*voter))))
+        };
+        assert_eq!([late(2, &voters[1..3]), late(3, &voters[1..3])], [[3, 4], [1, 2]]);
+        assert_eq!(late(2, &voters[1..2]), [0; 0]);
     }
 }

@@ -11,7 +11,7 @@ use std::{
 };
 
 use futures_util::{StreamExt as _, TryStreamExt as _, future::ready, stream::FuturesUnordered};
-use raftdeck_platform::{cluster_time, faults::Faults};
+use raftdeck_platform::faults::Faults;
 use raftdeck_raft::GroupId;
 use raftdeck_replica::{
     config::ConfigSources,
@@ -22,6 +22,7 @@ use raftdeck_replica::{
         tasks::{Done, Task},
     },
 };
+use raftdeck_shared::{cluster_time, faults::LateVoters};
 use raftdeck_state_machine::LogFormat;
 use raftdeck_types::{Millis, Uptime, duration::millis};
 use tokio::{
@@ -172,18 +173,23 @@ impl Driver {
     /// Passes the elapsed ticks to the scheduler.
     fn take_ticks(&mut self, ticks: &mut Ticks) {
         let elapsed = ticks.take();
-        // No ticks pass while the cluster clock is paused, but a fault can still force the election timer to expire.
-        if elapsed.is_none() && !cluster_time::is_controlled() {
-            return;
+        let is_first_group = self.disk.group == GroupId::FIRST;
+        if is_first_group && elapsed.is_some() {
+            self.outbox.close_idle();
         }
         let mut elapsed = elapsed.unwrap_or_default();
-        if self.disk.group == GroupId::FIRST {
-            if self.faults.expires_election_timeout() {
+        // No ticks pass while the cluster clock is paused, but a fault can still start an election.
+        let timeout = if is_first_group { self.faults.take_election_timeout() } else { None };
+        match timeout {
+            Some(timeout) if timeout.skips_pre_vote => {
+                self.scheduler.input(Input::Campaign(LateVoters(timeout.late_voters)));
+            }
+            Some(_) => {
                 // The fault adds enough ticks to use up what is left of the election timeout.
                 let left = self.scheduler.replica().raft().election_clock().map_or(0, |(left, _)| left);
                 elapsed.count = elapsed.count.max(1) + left.saturating_sub(1);
             }
-            self.outbox.close_idle();
+            None => {}
         }
         if elapsed.count > 0 {
             let unix_ms = self.faults.clock(cluster_time::unix_ms());

@@ -6,7 +6,8 @@
 //!
 //! Invariants:
 //! - A node votes for at most one candidate per term, and only if that candidate's log is at least as up to date.
-//! - A node does not vote if it has heard from a leader within the minimum election timeout.
+//! - A node does not vote if it has heard from a leader within the minimum election timeout, unless the leader or an
+//!   operator has ordered the election.
 //! - A vote request is sent only once the candidate's whole log is on disk. Otherwise the candidate could crash, lose
 //!   the end of its log, campaign again in the same term, and win with votes that were granted for the longer log.
 //! - A candidate's vote for itself counts only once it is on disk.
@@ -30,6 +31,16 @@ use crate::{
 
 /// How long the first election waits for a non-member that may already have the log, in maximum election timeouts.
 const BOOTSTRAP_WAIT_TIMEOUTS: u64 = 10;
+
+/// A campaign asks its late voters after this fraction of the minimum election timeout.
+const LATE_DIVISOR: u64 = 20;
+
+/// The requests for votes that a candidate has yet to send.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct LateRequests {
+    due_at: u64,
+    voters: Vec<NodeId>,
+}
 
 impl Node {
     /// Returns whether this node may ask for votes. It must be a voter with this data directory, and its data must be
@@ -82,6 +93,25 @@ impl Raft {
     /// the leader asks it to.
     pub fn let_others_campaign(&mut self, lets: bool) {
         self.node.lets_others_campaign = lets;
+    }
+
+    /// Begins a new term now, as a timeout does in the paper: without a pre-vote, and even if a leader is alive. The
+    /// voters that match `is_late` are asked a moment after the others, so that rivals can split the vote.
+    pub fn campaign(&mut self, is_late: impl Fn(NodeId) -> bool) {
+        match self.role {
+            Role::Leader(_) => {}
+            // Only a pre-vote shows that all logs are empty.
+            _ if self.node.log.last().0 == Index(0) => self.start_election(),
+            _ if self.node.may_campaign() => self.start_campaign_with(Cause::Ordered, true, is_late),
+            _ => {}
+        }
+    }
+
+    /// Sends the requests that [`Raft::campaign`] has held back, once they are due.
+    pub(crate) fn ask_late_voters(&mut self) {
+        let Role::Candidate { late, .. } = &mut self.role else { return };
+        let Some(late) = late.take_if(|late| late.due_at <= self.node.now) else { return };
+        self.request_votes(late.voters, true);
     }
 
     /// Handles the expiry of the election timer.
@@ -143,13 +173,25 @@ impl Raft {
 
     /// Enters the next term and asks for votes, after we win the pre-vote or the leader asks us to take over.
     pub(crate) fn start_campaign(&mut self, cause: Cause, transfer: bool) {
+        self.start_campaign_with(cause, transfer, |_| false);
+    }
+
+    fn start_campaign_with(&mut self, cause: Cause, transfer: bool, is_late: impl Fn(NodeId) -> bool) {
+        let (voters, prompt_voters): (Vec<_>, Vec<_>) =
+            self.node.other_voters().into_iter().partition(|id| is_late(*id));
+        let due_at = self.node.now + u64::from(self.node.config.election_ticks_min).div_ceil(LATE_DIVISOR);
+        let late = if voters.is_empty() { None } else { Some(LateRequests { due_at, voters }) };
         self.node.enter_term(self.term().next(), Some(self.id()), cause);
-        self.role = Role::Candidate { votes: BTreeMap::new(), own_vote: None };
+        self.role = Role::Candidate { votes: BTreeMap::new(), own_vote: None, late };
         self.node.receiving = None;
         self.node.restart_election_timer();
         self.node.observe(Observation::Became { role: RoleKind::Candidate, cause });
+        self.request_votes(prompt_voters, transfer);
+    }
+
+    fn request_votes(&mut self, voters: Vec<NodeId>, transfer: bool) {
         let last = self.node.log.last();
-        for peer in self.node.other_voters() {
+        for peer in voters {
             self.node.send_durable(peer, Body::RequestVote { pre: false, transfer, last });
         }
     }

@@ -113,6 +113,8 @@ pub enum Cause {
     ElectionTimeout { ticks: u32 },
     /// The leader's host reports that the leader's process is gone.
     LeaderGone { leader: NodeId },
+    /// An operator has made this node campaign.
+    Ordered,
     /// A majority would vote for this node.
     PreVoteWon { votes: usize },
     /// A majority has voted for this node.

@@ -59,6 +59,7 @@ impl Raft {
             }
             Role::Leader(leader) => leader.tick(&mut self.node),
             Role::Follower { .. } | Role::PreCandidate { .. } | Role::Candidate { .. } => {
+                self.ask_late_voters();
                 if self.node.election_timer.is_expired(self.node.now) {
                     self.start_election();
                 }

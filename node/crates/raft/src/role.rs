@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::{Index, NodeId, ReadId, ReadRound, StorageId, WriteSeq, progress::Progress};
+use crate::{Index, NodeId, ReadId, ReadRound, StorageId, WriteSeq, election::LateRequests, progress::Progress};
 
 /// The role of a node, without its state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -43,6 +43,7 @@ pub(crate) enum Role {
         votes: BTreeMap<NodeId, bool>,
         /// The write that persists the candidate's vote for itself. The vote counts once this write is durable.
         own_vote: Option<WriteSeq>,
+        late: Option<LateRequests>,
     },
     Leader(Leader),
 }

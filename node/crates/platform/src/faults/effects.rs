@@ -7,14 +7,14 @@ use std::time::Duration;
 use raftdeck_raft::NodeId;
 use raftdeck_replica::storage::StorageError;
 use raftdeck_shared::{
-    faults,
+    cluster_time, faults,
+    wire::ElectionTimeoutFault,
     wire::{FaultEffect, FaultEnd, fault_spec::Fault},
 };
 use raftdeck_types::LogTime;
 use tokio::{sync::watch, time::Instant};
 
 use super::{Active, Delivery, Faults, Party};
-use crate::cluster_time;
 
 /// A failed write kills the process, so we delay it this long to let the reply to the fault injection go out first.
 const REPLY_DELAY: Duration = Duration::from_millis(100);
@@ -197,15 +197,13 @@ impl Faults {
         skewed.unwrap_or(unix_ms)
     }
 
-    /// Returns whether a fault forces the election timeout to expire now. If so, this also ends the fault.
-    pub fn expires_election_timeout(&self) -> bool {
-        let is_election_timeout = |active: &Active| matches!(active.fault, Fault::ElectionTimeout(_));
-        let is_injected = self.find_active(|_, active| is_election_timeout(active).then_some(())).is_some();
-        if !is_injected {
-            return false;
-        }
-        let ended = self.end(FaultEnd::Expired, |_, active| is_election_timeout(active));
-        !ended.is_empty()
+    /// Returns the fault that forces the election timeout to expire now, if there is one, and ends it.
+    pub fn take_election_timeout(&self) -> Option<ElectionTimeoutFault> {
+        let as_timeout =
+            |active: &Active| if let Fault::ElectionTimeout(timeout) = active.fault { Some(timeout) } else { None };
+        let timeout = self.find_active(|_, active| as_timeout(active))?;
+        let ended = self.end(FaultEnd::Expired, |_, active| as_timeout(active).is_some());
+        (!ended.is_empty()).then_some(timeout)
     }
 
     /// Returns whether the disk should be reported as full.

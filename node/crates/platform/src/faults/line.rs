@@ -14,14 +14,13 @@ use std::{
 };
 
 use raftdeck_raft::NodeId;
-use raftdeck_shared::client::Io;
+use raftdeck_shared::{client::Io, cluster_time};
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     time::Instant,
 };
 
 use super::{Delivery, Direction, Faults};
-use crate::cluster_time;
 
 /// How long TCP takes to send a lost packet again. This is the minimum on Linux.
 const RETRANSMIT_AFTER: Duration = Duration::from_millis(200);

@@ -24,6 +24,7 @@ use std::{
 
 use raftdeck_raft::NodeId;
 use raftdeck_shared::{
+    cluster_time,
     describe::fault_end,
     faults::{LABEL_MAX, TTL_DEFAULT, TTL_MAX, UNTIL_HEALED, check, effect, peer, words},
     task,
@@ -35,7 +36,7 @@ use tokio::{sync::watch, time::Instant};
 use tracing::warn;
 
 use self::link::Random;
-use crate::{address_book::AddressBook, clock::wall_ms, cluster_time, telemetry::observer::Observer};
+use crate::{address_book::AddressBook, clock::wall_ms, telemetry::observer::Observer};
 
 pub use self::{
     effects::Direction,

@@ -267,10 +267,10 @@ async fn the_clock_is_off_by_the_offset_of_the_fault() {
 #[tokio::test(start_paused = true)]
 async fn an_election_timeout_expires_once() {
     let faults = faults(true);
-    assert!(!faults.expires_election_timeout());
-    inject(&faults, Fault::ElectionTimeout(ElectionTimeoutFault {}));
-    assert!(faults.expires_election_timeout());
-    assert!(!faults.expires_election_timeout());
+    assert_eq!(faults.take_election_timeout(), None);
+    inject(&faults, Fault::ElectionTimeout(ElectionTimeoutFault::default()));
+    assert_eq!(faults.take_election_timeout(), Some(ElectionTimeoutFault::default()));
+    assert_eq!(faults.take_election_timeout(), None);
     assert!(faults.active().is_empty());
 }
 

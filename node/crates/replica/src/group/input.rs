@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use raftdeck_raft::{Chunk, Envelope, Index, Membership, NodeId, SnapshotId, SnapshotMeta, WriteSeq};
-use raftdeck_shared::wire::DiskSpace;
+use raftdeck_shared::{faults::LateVoters, wire::DiskSpace};
 use raftdeck_types::LogTime;
 use raftdeck_users::audit::Note;
 
@@ -45,6 +45,8 @@ pub enum Input {
     LinkLost(NodeId),
     /// As [`Input::LinkLost`], and the peer's host reports that the peer's process has ended.
     PeerGone(NodeId),
+    /// Begin an election at once, without a pre-vote.
+    Campaign(LateVoters),
     /// This process did not run for longer than an election timeout.
     Slept,
     /// Answer when a linearizable read is possible.

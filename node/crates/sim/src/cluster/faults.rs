@@ -12,7 +12,10 @@ use raftdeck_replica::{
     storage::tasks::{StateTask, Task},
 };
 use raftdeck_scenario::messages::{Arrival, Forgery, Traffic};
-use raftdeck_shared::wire::{DiskSpace, MB};
+use raftdeck_shared::{
+    faults::LateVoters,
+    wire::{DiskSpace, MB},
+};
 use raftdeck_state_machine::LogFormat;
 use rand::RngExt as _;
 
@@ -323,6 +326,15 @@ impl Cluster {
         if let Some(node) = self.nodes.get_mut(&id) {
             node.disk_hangs = true;
         }
+    }
+
+    /// Makes these nodes begin an election now, without a pre-vote.
+    pub fn campaign(&mut self, candidates: &[NodeId]) -> Result<(), Violation> {
+        let running = Vec::from_iter(self.ids().into_iter().filter(|id| self.is_up(*id)));
+        for candidate in candidates {
+            self.handle(*candidate, vec![Input::Campaign(LateVoters::of(*candidate, candidates, &running))])?;
+        }
+        Ok(())
     }
 
     /// Makes a node's election timeout expire now.

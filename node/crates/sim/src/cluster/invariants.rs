@@ -315,8 +315,8 @@ impl Checks {
     }
 
     /// Checks that a node may campaign, so that it does not disrupt a cluster that has a leader (thesis 9.6, 3.10). It
-    /// needs either a transfer request from the previous term's leader, or pre-votes from a majority. If its log is
-    /// empty, it needs pre-votes from all voters.
+    /// needs an operator's order, a transfer request from the previous term's leader, or pre-votes from a majority. If
+    /// its log is empty, it needs pre-votes from all voters.
     fn check_campaign(&self, node: NodeId, replica: &Replica, term: Term, cause: Cause) -> Result<(), Violation> {
         let raft = replica.raft();
         if raft.term() != term || raft.role() == RoleKind::Follower {
@@ -324,6 +324,7 @@ impl Checks {
         }
         let is_allowed = match cause {
             Cause::TransferAsked { .. } => self.campaign_requests.contains(&(node, Term(term.0 - 1))),
+            Cause::Ordered => raft.log().last().0 > Index(0),
             _ => {
                 let granted = self.pre_votes.get(&(node, term));
                 let has_granted = |n: NodeId| n == node || granted.is_some_and(|c| c.contains(&n));

@@ -5,7 +5,8 @@ use std::time::Duration;
 use clap::Args;
 use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_shared::{
-    ids::GroupId,
+    faults::LateVoters,
+    ids::{GroupId, NodeId},
     wire::{ElectionTimeoutFault, fault_spec::Fault},
 };
 
@@ -29,18 +30,44 @@ pub struct Timeout {
     /// Names of the nodes
     #[arg(value_name = "NODE", required = true)]
     nodes: Vec<String>,
+    /// Begin a new term at once, even if a leader is alive; several nodes share the other votes evenly
+    #[arg(long)]
+    no_pre_vote: bool,
 }
 
 impl Timeout {
     fn faults(&self, cluster: &Snapshot) -> Result<Faults, Failure> {
-        let fault = |name: &String| match cluster.id(name)? {
+        let id_of = |name: &String| match cluster.id(name)? {
             id if cluster.health.first().leader == Some(id) => {
                 Err(format!("{name} is the leader, which has no election timeout"))
             }
-            id => Ok((id, Fault::ElectionTimeout(ElectionTimeoutFault {}))),
+            id => Ok(id),
         };
-        Ok(self.nodes.iter().map(fault).collect::<Result<Faults, String>>()?)
+        let candidates = self.nodes.iter().map(id_of).collect::<Result<Vec<NodeId>, String>>()?;
+        let voters = running_voters(cluster);
+        let fault = |candidate: NodeId| match self.no_pre_vote {
+            true => {
+                let LateVoters(late_voters) = LateVoters::of(candidate, &candidates, &voters);
+                ElectionTimeoutFault { skips_pre_vote: true, late_voters }
+            }
+            false => ElectionTimeoutFault::default(),
+        };
+        Ok(candidates.iter().map(|id| (*id, Fault::ElectionTimeout(fault(*id)))).collect())
     }
+
+    /// Explains why several candidates cannot split the vote, if one of them has a majority in its share.
+    fn obstacle_to_split(&self, cluster: &Snapshot) -> Option<String> {
+        let running = running_voters(cluster).len();
+        let needed = cluster.health.first().network.voters.count(|_| true).needed();
+        let candidates = self.nodes.len();
+        (self.no_pre_vote && candidates > 1 && running.div_ceil(candidates) >= needed)
+            .then(|| format!("{running} votes cannot tie; for a split vote, kill a node first"))
+    }
+}
+
+fn running_voters(cluster: &Snapshot) -> Vec<NodeId> {
+    let network = &cluster.health.first().network;
+    Vec::from_iter(&network.voters.all() & &network.up)
 }
 
 impl Change for Timeout {
@@ -66,8 +93,13 @@ impl Change for Timeout {
     fn plan(&self, cluster: &Snapshot, (): &()) -> Result<(Self::Plan, Preview), Failure> {
         let injection = Injection::new(cluster, self.faults(cluster)?)?;
         let group = if cluster.health.has_several_groups() { " in g1" } else { "" };
-        let prompt = format!("Let the election timeout of {}{group} expire now?", self.nodes.join(", "));
+        let nodes = self.nodes.join(", ");
+        let prompt = match self.no_pre_vote {
+            true => format!("Let {nodes}{group} begin an election now?"),
+            false => format!("Let the election timeout of {nodes}{group} expire now?"),
+        };
         let note = match cluster.health.first().leader {
+            Some(_) if self.no_pre_vote => "The leader steps down when it learns of the new term.",
             Some(_) => "The other nodes refuse their votes while they hear the leader.",
             None => "The first node to get the votes of a majority becomes the leader.",
         };
@@ -77,18 +109,22 @@ impl Change for Timeout {
     async fn apply(&self, injection: Self::Plan, context: &Context) -> Result<Outcome, Failure> {
         let Injected { faults, failed } = injection.inject(&context.target()?, Lifetime::For(TIMEOUT)).await?;
         let nodes = Vec::from_iter(faults.iter().map(|fault| injection.cluster.name(fault.node)));
-        let text = format!("election timeout expires now: {}", nodes.join(", "));
+        let text = match self.obstacle_to_split(&injection.cluster) {
+            Some(obstacle) => format!("{} campaign, but {obstacle}", nodes.join(", ")),
+            None if self.no_pre_vote => format!("election begins now: {}", nodes.join(", ")),
+            None => format!("election timeout expires now: {}", nodes.join(", ")),
+        };
         Ok(Outcome { failed, ..Outcome::reported_by_nodes(&nodes, text) })
     }
 }
 
 impl ForRows for Timeout {
     fn for_rows(selected_rows: &SelectedRows<'_>) -> Result<Self, Failure> {
-        Ok(Timeout { nodes: selected_rows.nodes()? })
+        Ok(Timeout { nodes: selected_rows.nodes()?, no_pre_vote: true })
     }
 
     fn arguments(&self) -> Vec<String> {
-        words::arguments(&self.nodes, &[])
+        words::arguments(&self.nodes, if self.no_pre_vote { &["--no-pre-vote"] } else { &[] })
     }
 }
 
@@ -100,7 +136,7 @@ mod tests {
     fn the_console_does_not_act_on_a_group_that_it_does_not_show() {
         let check = |group| {
             let cluster = Snapshot { group: GroupId(group), ..Snapshot::default() };
-            Timeout { nodes: vec!["n1".into()] }.check_in_console(&cluster)
+            Timeout { nodes: vec!["n1".into()], no_pre_vote: true }.check_in_console(&cluster)
         };
         assert!(check(1).is_ok());
         assert_eq!(check(2).unwrap_err().message(), "`timeout` acts only on g1, but g2 is shown");

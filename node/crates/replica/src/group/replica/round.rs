@@ -80,6 +80,7 @@ impl Replica {
                     self.log_time.forget(|node| node == peer);
                     self.raft.peer_gone(peer);
                 }
+                Input::Campaign(late) => self.raft.campaign(|voter| late.contains(voter)),
                 Input::Slept => {
                     self.log_time.forget(|_| true);
                     self.raft.resumed_after_pause();
