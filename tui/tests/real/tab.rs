@@ -43,7 +43,8 @@ async fn a_tab_shows_the_state_of_its_node_and_keeps_its_history() {
     cluster.run("kill n1");
     terminal.until("the title of a killed node", |_| windows().contains("n1 down"));
     terminal.until("the banner of a killed node", |screen| screen.contains("█") && shows(screen, "n1 was killed", 2));
-    cluster.run("restart n1");
+    terminal.until("the offer", |screen| screen.contains("r restarts"));
+    terminal.keys(&["r"]);
     terminal.until("the next term", |_| windows().contains("n1 ★ T3"));
     let history = || String::from_utf8(terminal.tmux(&["capture-pane", "-p", "-S", "-"]).stdout).unwrap();
     terminal

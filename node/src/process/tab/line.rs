@@ -36,6 +36,11 @@ impl Line {
         Line { time: local_time(at), colour, text }
     }
 
+    /// Returns true for a line of the narration, or an error.
+    pub(super) fn is_for_audience(&self) -> bool {
+        [CYAN, BOLD_RED].contains(&self.colour)
+    }
+
     /// Creates a line that appears only in the tab, not in the log.
     pub(super) fn now(text: String) -> Line {
         Line { time: local_time(OffsetDateTime::now_utc()), colour: CYAN, text }

@@ -2,12 +2,13 @@
 //!
 //! A dedicated thread writes to the terminal, so a blocked terminal never stalls the node. Restarting in the same tab
 //! clears the screen, so the node starts by showing the tail of its log file. If the node dies or hangs, its
-//! [`watcher`] says so.
+//! [`watcher`] says so. In slow motion, the tab is for an audience, and has the [`narration`] instead of the log.
 
-mod entries;
 mod line;
+mod narration;
 mod screen;
 mod state;
+mod tmux;
 pub(super) mod watcher;
 
 use std::{
@@ -28,18 +29,18 @@ use raftdeck_look::{
     terminal::{self, Colours},
     watcher::{REPORT_INTERVAL, Report},
 };
-use raftdeck_platform::cluster_time;
 use raftdeck_raft::NodeId;
 use raftdeck_replica::{codec::summary, group::Replica};
 use raftdeck_shared::{
-    job_events,
+    cluster_time, job_events,
+    plain::plain,
     wire::{self, Observation, jobs_changed::Event, observation::What},
 };
 use rustix::{process, termios};
 use tokio::{runtime::Handle, time::timeout};
 use tracing::warn;
 
-use self::{entries::Entries, line::Line, screen::Screen, state::State, watcher::Watcher};
+use self::{line::Line, narration::Narrator, screen::Screen, state::State, watcher::Watcher};
 use crate::context::GroupContext;
 
 /// How long we wait for the node's status, and how long `close` waits for the terminal.
@@ -70,6 +71,8 @@ struct Tab {
 enum Update {
     Line(Line),
     State(State),
+    /// From now on, show only the narration and errors.
+    ForAudience,
     /// Sent once, before the first state.
     Watcher(Watcher),
 }
@@ -122,6 +125,7 @@ fn write_updates(queue: &Receiver<Update>) {
         for update in std::iter::once(first).chain(queue.try_iter().take(UPDATES_MAX)) {
             match update {
                 Update::Line(line) => screen.add(line),
+                Update::ForAudience => screen.hide_log(),
                 Update::State(state) => {
                     if let Some(watcher) = &watcher {
                         let banner_rows = size.map_or(0, |(_, rows)| banner::height(rows));
@@ -160,6 +164,11 @@ fn history(log_file: &Path) -> io::Result<String> {
     Ok(String::from_utf8_lossy(&bytes).split_inclusive('\n').skip((from > 0).into()).collect())
 }
 
+/// Leaves the log to its file and to `raftdeck logs`. Call this before the node logs its addresses.
+pub(super) fn hide_log() {
+    send(Update::ForAudience);
+}
+
 /// Shows the node as down and releases stderr.
 pub(super) fn close() {
     let written = TAB.lock().expect("no holder panics").take().map(|tab| tab.written);
@@ -192,12 +201,15 @@ pub(super) fn follow(context: &Arc<GroupContext>) {
 
 /// Polls the node's status and observations, until the node stops or the tab is closed.
 fn poll_status(context: &Weak<GroupContext>, runtime: &Handle) {
+    if env::var_os(OWN_TERMINAL_VARIABLE).is_none() && owned_terminal_size().is_some() {
+        tmux::allow_title();
+    }
     match Watcher::connect() {
         Ok(watcher) => send(Update::Watcher(watcher)),
         Err(error) => warn!("this terminal will not show it if the node is killed: {error}"),
     }
     let mut next = 1;
-    let mut entries = Entries::default();
+    let mut narrator = Narrator::default();
     while let Some(context) = context.upgrade()
         && TAB.lock().expect("no holder panics").is_some()
     {
@@ -208,14 +220,14 @@ fn poll_status(context: &Weak<GroupContext>, runtime: &Handle) {
             if let Some(started) = started_jobs(&observations, &status.name) {
                 send(Update::Line(Line::now(started)));
             }
-            // At normal speed, there are too many entries.
+            let name_of = |node: NodeId| context.book.name_of(node);
             if status.message_delay_ms > 0 {
                 observations.retain(|observation| [0, status.group].contains(&observation.group));
-                for text in entries.changes(&observations, &status) {
-                    send(Update::Line(Line::now(text)));
+                for text in narrator.lines(&observations, &status, &name_of) {
+                    send(Update::Line(Line::now(plain(&text))));
                 }
             }
-            send(Update::State(State::from_status(&status, &|node: NodeId| context.book.name_of(node))));
+            send(Update::State(State::from_status(&status, &name_of)));
         }
         thread::sleep(REPORT_INTERVAL);
     }

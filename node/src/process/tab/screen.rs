@@ -39,6 +39,7 @@ pub(super) struct Screen {
     /// The terminal size when the banner was last drawn, or `None` if the banner is not on screen.
     drawn_size: Option<(usize, usize)>,
     has_changed: bool,
+    hides_log: bool,
     /// How many rows stay empty below the lines.
     spare_rows: usize,
 }
@@ -52,12 +53,21 @@ impl Screen {
             title: String::new(),
             drawn_size: None,
             has_changed: false,
+            hides_log: false,
             spare_rows: 0,
         }
     }
 
     pub(super) fn add(&mut self, line: Line) {
-        self.lines.push_back(line);
+        if !self.hides_log || line.is_for_audience() {
+            self.lines.push_back(line);
+            self.has_changed = true;
+        }
+    }
+
+    pub(super) fn hide_log(&mut self) {
+        self.hides_log = true;
+        self.lines.clear();
         self.has_changed = true;
     }
 

@@ -10,19 +10,21 @@
 //! | `launch` | a command, before it sends [`LAUNCH_SIGNAL`] | [`Launch`], until the keeper has read it |
 //! | `launched` | the keeper, as its reply | [`Launched`] |
 //!
+//! While the node is down, `r` restarts it, and Enter closes the tab.
+//!
 //! SIGTERM closes the tab once no node is running in it. If the user closes the tab, both keeper and node get SIGHUP.
 
 use std::{
     collections::BTreeMap,
     env, fs,
-    io::{self, Write as _},
+    io::{self, Read as _, Write as _},
     net::Shutdown,
     os::{
         fd::OwnedFd,
         unix::{fs::OpenOptionsExt as _, net::UnixStream, process::ExitStatusExt as _},
     },
     path::{Path, PathBuf},
-    process::ExitStatus,
+    process::{ExitStatus, Stdio},
     thread,
 };
 
@@ -31,18 +33,21 @@ use raftdeck_look::{
     terminal,
     watcher::{self, Report},
 };
+use raftdeck_shared::plain::plain;
 use rustix::{
     fs::{Mode, RawMode},
     process::{Signal, umask},
+    termios::{self, LocalModes, OptionalActions},
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::{
     process::Command,
     signal::unix::{SignalKind, signal},
     sync::mpsc,
+    task::JoinSet,
 };
 
-use super::{owner, process::Process, terminals::KINDS};
+use super::{binary, owner, process::Process, terminals::KINDS};
 use crate::failure::Failure;
 
 /// The hidden `raftdeck` command that runs a keeper. Its argument is the node's data directory.
@@ -126,7 +131,7 @@ pub async fn keep(home: &Path) -> Result<(), Failure> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut resized = signal(SignalKind::window_change())?;
     let _quit = signal(SignalKind::quit())?; // Ctrl-\ kills only the node.
-    let mut entered = entered_lines();
+    let mut keys = pressed_keys();
     owner::end_with_owner(home.parent().unwrap_or(home));
     let keeper = Process::of(std::process::id()).ok_or("cannot identify this process")?;
     let variables = KINDS.iter().filter_map(|kind| kind.id_variable);
@@ -136,19 +141,34 @@ pub async fn keep(home: &Path) -> Result<(), Failure> {
     // How the node last ended, and what it last reported in any of its runs.
     let mut ending: Option<String> = None;
     let mut last_report: Option<Report> = None;
+    let mut last_launch: Option<Launch> = None;
+    let mut restarts = JoinSet::new();
     loop {
         if let Some(ending) = &ending {
             show_end(&name, ending, last_report.as_ref());
         }
-        // Discard earlier Ctrl-C and Enter presses, which were meant for the node.
+        // Discard earlier Ctrl-C and key presses, which were meant for the node.
         let mut interrupt = signal(SignalKind::interrupt())?;
-        while entered.try_recv().is_ok() {}
+        while keys.try_recv().is_ok() {}
         tokio::select! {
             biased;
             _ = terminate.recv() => return Ok(()),
             _ = launches.recv() => {}
             _ = interrupt.recv() => return Ok(()),
-            Some(()) = entered.recv() => return Ok(()),
+            Some(key) = keys.recv() => {
+                match (key, &last_launch) {
+                    (b'\n', _) => return Ok(()),
+                    (b'r', Some(launch)) if restarts.is_empty() => _ = restarts.spawn(restart(launch, &name)),
+                    _ => {}
+                }
+                continue;
+            }
+            Some(restarted) = restarts.join_next() => {
+                if let Ok(Err(why)) = restarted {
+                    show(&format!("\n{why}\n"));
+                }
+                continue;
+            }
             _ = resized.recv() => continue,
         }
         let Some(launch) = read::<Launch>(&home.join(LAUNCH)) else { continue };
@@ -161,12 +181,27 @@ pub async fn keep(home: &Path) -> Result<(), Failure> {
         // A child of the node may still hold the other end. This fails if the socket is closed already.
         let _ = own_end.shutdown(Shutdown::Both);
         last_report = watching.await.ok().flatten().or(last_report);
+        last_launch = Some(launch);
+    }
+}
+
+/// Runs `raftdeck restart` as the node's last start did. That command checks and records the start, and then asks us.
+fn restart(launch: &Launch, name: &str) -> impl Future<Output = Result<(), String>> + use<> {
+    let command = binary::own().map(|program| {
+        let mut command = Command::new(program);
+        command.arg("--dir").arg(&launch.dir).args(["restart", name]).env_clear().envs(&launch.variables);
+        command.stdin(Stdio::null());
+        command
+    });
+    async move {
+        let output = command?.output().await.map_err(|error| format!("cannot restart: {error}"))?;
+        if output.status.success() { Ok(()) } else { Err(plain(String::from_utf8_lossy(&output.stderr).trim())) }
     }
 }
 
 /// Shows that the node is down. A killed node can't update its title and banner, which may still show it as leader.
 fn show_end(name: &str, ending: &str, last_report: Option<&Report>) {
-    let summary = format!("{name} {ending}; enter closes this");
+    let summary = format!("{name} {ending}; r restarts, enter closes");
     let rows = terminal::size().map_or(0, |(_, rows)| rows);
     if rows == 0 {
         show(&format!("{summary}\n"));
@@ -203,17 +238,15 @@ fn describe(status: ExitStatus) -> String {
     }
 }
 
-/// Returns a channel that receives a message for each line typed into the tab.
-fn entered_lines() -> mpsc::UnboundedReceiver<()> {
-    let (sender, lines) = mpsc::unbounded_channel();
-    thread::spawn(move || {
-        while let Ok(1..) = io::stdin().read_line(&mut String::new()) {
-            if sender.send(()).is_err() {
-                break;
-            }
-        }
-    });
-    lines
+/// Returns a channel that receives each key that is pressed in the tab. The tab ends with us, so we leave its mode.
+fn pressed_keys() -> mpsc::UnboundedReceiver<u8> {
+    if let Ok(mut mode) = termios::tcgetattr(io::stdin()) {
+        mode.local_modes.remove(LocalModes::ICANON | LocalModes::ECHO);
+        let _ = termios::tcsetattr(io::stdin(), OptionalActions::Now, &mode); // Otherwise, keys need an Enter.
+    }
+    let (sender, keys) = mpsc::unbounded_channel();
+    thread::spawn(move || io::stdin().lock().bytes().map_while(Result::ok).try_for_each(|key| sender.send(key)));
+    keys
 }
 
 fn show(text: &str) {
