@@ -14,5 +14,6 @@ mod removal;
 mod retention_scope;
 pub(crate) mod service_manager;
 mod signals;
+mod stage;
 mod tab;
 mod worker;

@@ -22,12 +22,13 @@ use std::{
 };
 
 use futures_util::future::{BoxFuture, join_all};
-use raftdeck_platform::{cluster_time, resources::memory};
+use raftdeck_platform::resources::memory;
 use raftdeck_raft::Index;
 use raftdeck_replica::storage::StorageError;
 use raftdeck_shared::{
     client::ClientError,
     cluster::{ClusterFile, NodeEntry},
+    cluster_time,
     wire::{HealFaultsRequest, NodeStopping, observation::What},
 };
 use thiserror::Error;
@@ -95,8 +96,11 @@ pub fn run(options: Options, stop: watch::Receiver<bool>) -> BoxFuture<'static, 
 async fn start_and_run(options: Options, mut stop: watch::Receiver<bool>) -> Result<(), NodeError> {
     let started = Instant::now();
     check_handlers(&options.cluster)?;
-    if options.cluster.enable_faults && options.cluster.timing.is_slow_motion() {
-        cluster_time::allow_control();
+    if options.cluster.timing.is_slow_motion() {
+        super::tab::hide_log();
+        if options.cluster.enable_faults {
+            cluster_time::allow_control();
+        }
     }
 
     // Bind the ports first, so that we leave the disk untouched if a port is in use.

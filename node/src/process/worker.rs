@@ -71,6 +71,7 @@ impl Worker {
         let executor = Executor {
             name: name.clone(),
             labels: self.labels.iter().flatten().cloned().collect(),
+            queues: Vec::new(),
             registers: true,
             client: Arc::new(client),
             settings: ExecutorSettings { concurrency: self.concurrency, ..file.executor },
@@ -79,6 +80,7 @@ impl Worker {
             scratch: std::path::absolute(&self.data)?.join(format!("{name}.work")),
             running: Arc::default(),
             unavailable: watch::Sender::default(),
+            on_stop: None,
         };
         task::spawn(log_unavailable(executor.unavailable.subscribe()));
         let reloader = Reloader::new(source, current, None, None);

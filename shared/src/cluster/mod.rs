@@ -366,7 +366,21 @@ struct HandlersFile {
     handlers: BTreeMap<String, Handler>,
 }
 
+/// The only queue whose jobs the nodes of a demo or a lesson run in slow motion.
+#[doc(hidden)]
+pub const STAGE_QUEUE: &str = "stage";
+
+/// Long enough that a job outlasts a failover in slow motion, whenever its lease was last renewed.
+const SLOW_MOTION_LEASE_MS: u64 = 20_000;
+
 impl ClusterFile {
+    /// Sets the timing and the executor's lease of a cluster in slow motion.
+    #[doc(hidden)]
+    pub fn slow_down(&mut self) {
+        self.timing = Timing::slow_motion();
+        self.executor.lease_ms = SLOW_MOTION_LEASE_MS;
+    }
+
     /// Returns the host names and IP addresses under which the nodes are reached.
     #[must_use]
     pub fn hosts(&self) -> Vec<String> {

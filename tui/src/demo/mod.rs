@@ -39,7 +39,7 @@ use self::{own_tmux::Outer, summary::Summary};
 use crate::with_console::WithConsole;
 
 const HINT: &str = "Try this: K kills the leader, x cuts it off, v shows the picture, ? helps";
-const HINT_SLOW: &str = "Try this: p stops time, ] steps on, x cuts off, w writes x, a reads it";
+const HINT_SLOW: &str = "Try this: p stops time, ] steps on, x cuts off, w writes x, J runs a job";
 
 /// Jobs per second.
 const RATE: u32 = 5;
@@ -93,7 +93,7 @@ async fn run(args: &Demo, console_args: &ConsoleArgs, out: &Out) -> Result<Outco
     let mut file = new_file(ports::free(usize::from(args.nodes))?);
     file.enable_faults = true;
     if args.slow {
-        file.timing = Timing::slow_motion();
+        file.slow_down();
     } else {
         file.timing = TIMING;
         file.executor.lease_ms = LEASE_MS;
@@ -162,7 +162,7 @@ async fn show(
     signals: &mut Signals,
 ) -> Result<Summary, Failure> {
     if args.slow {
-        // Disable the executors, since their sessions and claims would bury the presenter's jobs in the logs.
+        // The nodes then run only the queue `stage`. Other claims would bury the presenter's jobs in the logs.
         file.executor.concurrency = 0;
     }
     let nodes = create(&file, terminal)?;

@@ -5,8 +5,10 @@ use std::sync::Arc;
 use raftdeck_executor::Executor;
 use raftdeck_shared::{
     client::Client,
+    cluster::STAGE_QUEUE,
     task,
     wire::{MB, NodeStarted, observation::What},
+    worker::StopListener,
 };
 use tokio::{net::TcpListener, sync::watch, task::JoinHandle};
 use tracing::{info, warn};
@@ -21,7 +23,7 @@ use crate::{
         ports::Ports,
         transport::{self, Receiver, UnknownStreams},
     },
-    process::{reload_socket, removal, service_manager, tab},
+    process::{reload_socket, removal, service_manager, stage, tab},
     runtime::{config, controller, peer_backups, sampler},
     status::{
         metrics::{self, Source},
@@ -135,24 +137,45 @@ fn gate_for_clients(node: &Node) -> Gate {
 fn start_executor(node: &Node, first: &Arc<GroupContext>, mut stop: watch::Receiver<bool>) -> JoinHandle<()> {
     let (allow_claims, may_claim) = watch::channel(false);
     task::spawn(removal::follow(Arc::clone(first), allow_claims));
+    let is_on_stage = stage::is_on_stage(&node.context.cluster);
+    let may_claim = if is_on_stage { stage::gate_claims(first, may_claim) } else { may_claim };
+    let mut settings = node.context.cluster.executor;
+    if is_on_stage {
+        settings.concurrency = 1;
+    }
     let executor = Executor {
         name: node.entry.name.clone(),
+        queues: if is_on_stage { vec![STAGE_QUEUE.into()] } else { Vec::new() },
         labels: node.entry.labels.clone(),
         // Only register if we have labels to announce. Otherwise, an idle cluster need not write to its log at all.
         registers: !node.entry.labels.is_empty(),
         client: Arc::new(node.context.door.client()),
-        settings: node.context.cluster.executor,
+        settings,
         file: node.context.current_file.subscribe(),
         may_claim,
         scratch: std::path::absolute(&node.data).unwrap_or_else(|_| node.data.clone()).join("work"),
         running: Arc::clone(&node.context.executing),
         unavailable: node.context.unavailable_handlers.clone(),
+        on_stop: Some(observe_stops(&node.context)),
     };
     task::spawn(async move {
         if let Err(error) = executor.run(stop.clone()).await {
             warn!("this node runs no jobs: {error}");
             let _ = stop.wait_for(|stop| *stop).await; // Keep this task alive, or the node would shut down.
         }
+    })
+}
+
+/// Returns a listener that tells observers of stopped attempts. A frozen node does so only once it runs again.
+fn observe_stops(context: &Arc<NodeContext>) -> StopListener {
+    let context = Arc::clone(context);
+    Arc::new(move |stopped| {
+        let context = Arc::clone(&context);
+        task::spawn(async move {
+            let mut changed = context.faults.changed();
+            while context.faults.is_replica_paused() && changed.changed().await.is_ok() {}
+            context.observer.record(What::AttemptStopped(stopped));
+        });
     })
 }
 

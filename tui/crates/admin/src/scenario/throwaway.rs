@@ -27,6 +27,9 @@ pub async fn start(verb: &str, scenario: &Scenario) -> Result<Temporary, String>
     file.groups = groups.unwrap_or_default();
     // Disable the executors, so that only the scenario's clients write to the log, as in the simulator.
     file.executor.concurrency = 0;
+    if timing.is_slow_motion() {
+        file.slow_down();
+    }
     file.timing = timing;
     let cluster = Temporary::create(verb, None, &file)?;
     cluster.start_without_leader().await?;
