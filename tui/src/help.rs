@@ -29,6 +29,7 @@ pub const TOPICS: [(&str, &[&str]); 9] = [
             "init",
         ],
     ),
+    ("Faults", &["kill", "cut", "link", "disk", "freeze", "clock", "timeout", "faults", "heal", "chaos"]),
     (
         "Jobs and queues",
         &[
@@ -62,7 +63,6 @@ pub const TOPICS: [(&str, &[&str]); 9] = [
     ("Security", &["cert", "certificates", "user", "users", "token", "tokens", "share", "audit"]),
     ("Coordination", &["lock", "elect", "keys", "services", "locks", "leases", "watches"]),
     ("This program", &["bindings", "completions", "man", "version"]),
-    ("Faults", &["kill", "cut", "link", "disk", "freeze", "clock", "timeout", "faults", "heal", "chaos"]),
     ("Teaching and measuring", &["demo", "learn", "record", "replay", "scenario", "sim", "placement", "load", "bench"]),
 ];
 

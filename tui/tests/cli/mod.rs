@@ -183,7 +183,8 @@ fn a_simulation_without_a_terminal_prints_its_transcript() {
 #[test]
 fn without_a_cluster_the_error_explains_how_to_start_one() {
     let dir = tempfile::tempdir().unwrap();
-    let output = raftdeck(&["status"]).current_dir(dir.path()).output().unwrap();
+    // In this temporary directory, no demo is running.
+    let output = raftdeck(&["status"]).current_dir(dir.path()).env("TMPDIR", dir.path()).output().unwrap();
     let line = "no cluster: .raftdeck/cluster.toml does not exist; start one with `raftdeck up`, or name one with \
                 --cluster or --connect";
     assert_eq!(result_of(&output), error(1, line));

@@ -87,6 +87,9 @@ fn a_node_that_never_answers_can_be_killed() {
     // The cluster file also identifies the folder.
     let (code, _, stderr) = call(dir.path(), &node, &["restart", "n2", "--cluster", ".raftdeck/cluster.toml"]);
     assert_eq!((code, stderr.as_str()), (1, "error: no node \"n2\": the cluster has n1\n"));
+    let file = dir.path().join(".raftdeck/cluster.toml");
+    fs::write(&file, fs::read_to_string(&file).unwrap().replace("enable_faults = true", "enable_faults = false"))
+        .unwrap();
     let (code, _, stderr) = call(dir.path(), &node, &["up", "--enable-faults"]);
     let line = "the nodes run without fault injection; run `raftdeck down`, then `raftdeck up --enable-faults`";
     assert_eq!((code, stderr), (1, format!("error: {line}\n")));
@@ -113,7 +116,7 @@ fn up_prints_the_error_of_a_node_in_a_tab_and_down_closes_the_tab() {
     let home = dir.path().canonicalize().unwrap().join(".raftdeck");
     let (data, log) = (home.join("n1"), home.join("n1/node.log"));
     let line = format!(
-        "error: n1: in a tab: --cluster {} --node n1 --data {} --log-file {}\n",
+        "error: n1: in a tab: --cluster {} --node n1 --data {} --enable-faults --log-file {}\n",
         home.join("cluster.toml").display(),
         data.display(),
         log.display()
@@ -189,7 +192,9 @@ fn inside_tmux_a_node_keeps_its_tab_when_it_restarts() {
     let (code, _, stderr) = result_of(&call(&["kill", "n1", "--hard"]).output().unwrap());
     assert_eq!((code, stderr.as_str()), (0, ""), "{second}");
     let pane = || String::from_utf8(tmux.run(&["capture-pane", "-p", "-t", "n1"]).unwrap().stdout).unwrap();
-    block_for("the exit status", TIMEOUT, || wanted(pane(), |pane| pane.contains("n1 was killed; enter closes this")));
+    block_for("the exit status", TIMEOUT, || {
+        wanted(pane(), |pane| pane.contains("n1 was killed; r restarts, enter closes"))
+    });
     let directory = ClusterDirectory::open(&dir.path().join(".raftdeck")).unwrap();
     let n1 = directory.node("n1").unwrap();
     assert_eq!(directory.show_tab(n1), Ok("it is in tmux".into()));
@@ -394,7 +399,7 @@ fn a_dry_run_prints_the_commands_without_running_them() {
     assert_eq!((code, stderr.as_str()), (0, ""));
     let line = |n: u8| {
         let (file, data) = (directory.join("cluster.toml"), directory.join(format!("n{n}")));
-        format!("{node} --cluster {} --node n{n} --data {}\n", file.display(), data.display())
+        format!("{node} --cluster {} --node n{n} --data {} --enable-faults\n", file.display(), data.display())
     };
     assert_eq!(stdout, line(1) + &line(2));
     // TMUX names a server that has ended, so the next available terminal is used.

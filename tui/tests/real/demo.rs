@@ -75,11 +75,12 @@ fn panes_outside_tmux_get_their_own_and_q_closes_everything() {
     let Some(demo) = Demo::start("demo-panes", (160, 45), "-u TMUX -u TMUX_PANE", "--nodes 3 --panes") else { return };
     demo.shows("★ leader");
     demo.terminal.until("a checked job", |screen| screen.contains("✓ 0 lost") && !screen.contains(" 0 completed  "));
-    assert!(demo.second_terminal("kill n2").starts_with("error: no cluster"), "only --demo addresses it");
+    let refusal = demo.second_terminal("kill n2");
+    assert!(refusal.starts_with("error: no cluster") && refusal.contains("add --demo"), "{refusal}");
     assert!(demo.second_terminal("--demo kill n2").starts_with("n2 killed"));
-    demo.shows("n2 was killed; enter closes this");
+    demo.shows("n2 was killed; r restarts, enter closes");
     assert!(demo.second_terminal("restart n2 --demo").contains("n2 restarted"));
-    demo.terminal.until("n2 in its pane", |screen| !screen.contains("enter closes this"));
+    demo.terminal.until("n2 in its pane", |screen| !screen.contains("enter closes"));
     let nodes = demo.nodes();
 
     demo.terminal.keys(&["q"]);

@@ -103,7 +103,7 @@ pub struct NewCluster {
     /// TOML file with a `[handlers.NAME]` table for each handler
     #[arg(long, value_name = "FILE")]
     pub handlers: Option<PathBuf>,
-    /// Allow fault injection: kill, cut, link, disk, freeze, clock
+    /// Allow fault injection, such as kill and cut [default: on if `up` creates a cluster without --tls]
     #[arg(long)]
     enable_faults: bool,
     /// Run in slow motion: timers and messages are slow enough to watch
@@ -145,7 +145,10 @@ async fn up(cluster_args: &ClusterArgs, args: &Up, out: &Out) -> Result<Outcome,
     let is_new = !ClusterDirectory::exists(&dir);
     let had_tls = ClusterDirectory::open(&dir).is_ok_and(|directory| directory.file.tls.is_some());
     let directory = if is_new {
-        ClusterDirectory::planned(&dir, args.new.file(NODES_DEFAULT, GroupSettings::default())?)?
+        let mut file = args.new.file(NODES_DEFAULT, GroupSettings::default())?;
+        // Such a cluster serves only its own user and root, who can kill its processes anyway.
+        file.enable_faults |= !args.new.tls;
+        ClusterDirectory::planned(&dir, file)?
     } else {
         existing(&dir, &args.new, args.dry_run)?
     };
@@ -238,7 +241,7 @@ impl NewCluster {
         }
         file.enable_faults = self.enable_faults;
         if self.slow {
-            file.timing = Timing::slow_motion();
+            file.slow_down();
         }
         file.tls = file.tls.or(self.tls.then(own_tls));
         self.optional_ports().try_for_each(|(optional_port, port)| optional_port.add(&mut file.nodes, port))?;

@@ -24,6 +24,7 @@ use crate::{
     caller::Caller,
     failure::{Failure, print_to_stderr},
     launch::directory::{CLUSTER_FILE, ClusterDirectory},
+    launch::temporary,
 };
 
 /// Timeout for a call to the cluster, including any elections.
@@ -297,7 +298,10 @@ impl Target {
             }
             Location::Directory(dir) => {
                 let file = dir.join(CLUSTER_FILE);
-                let advice = "start one with `raftdeck up`, or name one with --cluster or --connect";
+                let advice = match temporary::running_demos().is_empty() {
+                    true => "start one with `raftdeck up`, or name one with --cluster or --connect",
+                    false => "a demo is running: add --demo to reach it, as in `raftdeck --demo status`",
+                };
                 Err(format!("no cluster: {} does not exist; {advice}", file.display()).into())
             }
         }

@@ -115,11 +115,17 @@ fn remove_abandoned_demos(parent: &Path) {
     }
 }
 
-/// Returns the directory of this user's running demo. Fails unless there is exactly one.
-pub fn running_demo() -> Result<PathBuf, String> {
+/// Returns the directories of this user's running demos.
+pub fn running_demos() -> Vec<PathBuf> {
     let mut demos = Vec::from_iter(own_demos(&env::temp_dir()));
     demos.retain(|directory| owner::held_lock(directory).is_some());
     demos.sort();
+    demos
+}
+
+/// Returns the directory of this user's running demo. Fails unless there is exactly one.
+pub fn running_demo() -> Result<PathBuf, String> {
+    let demos = running_demos();
     match &demos[..] {
         [] => Err("no demo is running; start one with `raftdeck demo`".into()),
         [only] => Ok(only.clone()),
