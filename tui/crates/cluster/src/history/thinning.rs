@@ -81,7 +81,7 @@ impl Ranking {
         // First rank the fact by its kind. A disconnect is always kept, but the failed retries after it are routine.
         let by_kind = match fact {
             _ if significance >= Significance::TurningPoint => return None,
-            Fact::Member { .. } | Fact::Moved { .. } | Fact::Group(_) => return None,
+            Fact::Member { .. } | Fact::Moved { .. } | Fact::Group(_) | Fact::Follow(_) => return None,
             Fact::Node(_, NodeMsg::Silent { .. } | NodeMsg::Heard) => return None,
             Fact::Node(slot, NodeMsg::Snapshot(_)) => {
                 self.last_periods.insert(*slot, period);
@@ -99,7 +99,7 @@ impl Ranking {
                 if previous == Some(period) { Priority::Routine } else { Priority::SampledStatus }
             }
             Fact::Journal(_) => Priority::SampledStatus,
-            Fact::Submit(..) | Fact::Call(..) => Priority::Event,
+            Fact::Submit(..) | Fact::Call(..) | Fact::Job(_) => Priority::Event,
             _ if significance == Significance::Event => Priority::Event,
             _ => Priority::Routine,
         };

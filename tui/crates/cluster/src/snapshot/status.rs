@@ -182,6 +182,11 @@ impl Status {
         self.peers.iter().find(|peer| peer.node == id.0)
     }
 
+    /// For a leader's status, returns the last entry that it knows to be on a node's disk.
+    pub fn match_index(&self, node: NodeId) -> u64 {
+        if node == self.id() { self.durable } else { self.peer(node).map_or(0, |peer| peer.match_index) }
+    }
+
     /// Returns the term and index of the last log entry. The greater pair belongs to the more up-to-date log.
     pub fn log_end(&self) -> (Term, Index) {
         (self.tail.term_at(Index(self.last)).unwrap_or_default(), Index(self.last))

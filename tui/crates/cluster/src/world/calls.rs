@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use raftdeck_shared::{etcd::REGISTER_KEY, ids::NodeId, wire::Role};
+use raftdeck_shared::{etcd::REGISTER_KEY, wire::Role};
 use raftdeck_text::{cells::fit, tone::Tone};
 use serde::{Deserialize, Serialize};
 
@@ -165,6 +165,8 @@ impl World {
     }
 
     fn send_call(&mut self, id: u64, request: Request, node: Slot) {
+        // The client takes the job's place in the picture.
+        self.following.job = None;
         let Calls { recent, newest_write_done, highest_written } = &mut self.calls;
         if let Request::Write(value) = request {
             *highest_written = value.max(*highest_written);
@@ -206,7 +208,6 @@ impl World {
     /// Counts the voters that a leader knows to have stored one of its entries.
     pub fn entry_confirmations(&self, overview: &Overview, leader: &Node, entry: EntryId) -> Option<VoteCount> {
         let status = leader.live_status().filter(|status| status.role() == Role::Leader)?;
-        let stored = |voter: NodeId| status.peer(voter).map_or(status.durable, |peer| peer.match_index);
-        Some(overview.network.voters.count(|voter| stored(voter) >= entry.index.0))
+        Some(overview.network.voters.count(|voter| status.match_index(voter) >= entry.index.0))
     }
 }

@@ -91,6 +91,11 @@ impl Checks {
         evict_oldest(&mut self.states);
     }
 
+    /// Returns the term of the entry that a node has reported as committed at this index.
+    pub(crate) fn committed_term(&self, index: Index) -> Option<Term> {
+        self.committed.get(&index).map(|(term, _)| *term)
+    }
+
     /// Records that a node led a term, and checks that no other node led the same term.
     pub fn leader(&mut self, term: Term, id: NodeId, name: &str) {
         let first = *self.leaders.entry(term).or_insert(id);

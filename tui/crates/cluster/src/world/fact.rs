@@ -59,6 +59,8 @@ pub enum Fact {
     Jobs(Arc<ListReply>),
     /// The details of one job.
     Job(Arc<Job>),
+    /// The picture follows this job from now on, or none.
+    Follow(Option<u64>),
     /// A node's key summary, or the error from reading it. `None` when the console stops polling it.
     Keys(Slot, Option<KeysRead>),
     /// A command that the operator ran.

@@ -11,6 +11,7 @@ pub mod fact;
 pub mod fault_periods;
 pub mod figures;
 pub mod groups;
+pub mod joint;
 pub mod journal;
 pub mod leadership;
 pub mod log;
@@ -64,7 +65,7 @@ use self::{
     node::{Conn, Node},
     outage::{Cause, Outages},
     partition_layout::PartitionLayout,
-    work::{depth::Depth, queues::KnownQueues, throughput::Throughput},
+    work::{depth::Depth, queues::KnownQueues, story::Following, throughput::Throughput},
 };
 use crate::{faults, snapshot::status::Status};
 
@@ -105,6 +106,7 @@ pub struct World {
     pub figures: Figures,
     pub jobs: Option<Arc<ListReply>>,
     pub job: Option<Arc<Job>>,
+    pub following: Following,
     /// The current line of the scenario.
     pub script: String,
     /// The Unix time of the fact being applied, which is used for the console's own events.
@@ -303,7 +305,8 @@ impl World {
             Fact::Group(group) => self.select(*group),
             Fact::Journal(page) => self.add_journal(page),
             Fact::Jobs(page) => self.jobs = Some(Arc::clone(page)),
-            Fact::Job(job) => self.job = Some(Arc::clone(job)),
+            Fact::Job(job) => self.learn_job(job),
+            Fact::Follow(job) => self.following.job = *job,
             Fact::Keys(slot, read) => {
                 if let Some(node) = self.nodes.get_mut(slot.0) {
                     node.keys.clone_from(read);
@@ -314,6 +317,7 @@ impl World {
                     self.outages.begin(self.now.unix_ms, text.clone());
                 }
                 self.timeline.mark_action(self.now.unix_ms, *action);
+                self.following.mark(self.now.unix_ms, *action, &text.replacen("YOU ", "you ", 1));
                 self.note(Tone::You, text.clone());
             }
             Fact::Script { text, action } => self.script(text, *action),
@@ -344,6 +348,7 @@ impl World {
             self.outages.begin(self.now.unix_ms, text.to_owned());
         }
         self.timeline.mark_action(self.now.unix_ms, action);
+        self.following.mark(self.now.unix_ms, action, text);
         if action == ActionKind::Comment {
             self.note(Tone::Title, text.to_owned());
             return;
@@ -595,6 +600,7 @@ impl World {
                     self.followed.add_job_entry(job);
                 }
             }
+            Some(What::AttemptStopped(stopped)) => self.following.stopped(o.at_ms, *stopped),
             Some(What::NodeStarted(_)) => self.traffic.forget(id, o.at_ms),
             Some(What::Discarded(old)) => {
                 self.follow_discarded(slot, Index(old.from));

@@ -4,7 +4,10 @@ use std::sync::Arc;
 
 use raftdeck_shared::ids::{Index, NodeId, Term};
 
-use super::fact::{KeysRead, Time};
+use super::{
+    fact::{KeysRead, Time},
+    log::entries::EntryId,
+};
 use crate::snapshot::{log_tail::Tail, status::Status};
 
 /// The state of the console's connection to a node.
@@ -106,6 +109,10 @@ impl Node {
 
     pub fn live_status(&self) -> Option<&Status> {
         if self.live() { self.last_status() } else { None }
+    }
+
+    pub fn entry_at(&self, index: Index) -> Option<EntryId> {
+        Some(EntryId { term: self.log.term_at(index)?, index })
     }
 
     /// Merges the current status's log tail into `log`. `committed` is the commit index that we knew before.

@@ -14,11 +14,16 @@ use raftdeck_text::tone::Tone;
 use super::event_text;
 use crate::{
     faults,
-    world::{World, log::repair::RepairStep, node::Node, overview::Overview},
+    world::{
+        World,
+        log::repair::{self, RepairStep},
+        node::Node,
+        overview::Overview,
+    },
 };
 
 /// How long an event stays in the caption. Pre-votes do not replace it sooner.
-const READING_MS: u64 = 2_500;
+pub(super) const READING_MS: u64 = 2_500;
 
 /// How long a refusal of a stale log explains why there is no leader. The candidate tries again within this time.
 const REFUSAL_MS: u64 = 12_000;
@@ -84,13 +89,28 @@ impl From<Sentence> for Caption {
 impl World {
     /// Chooses the caption to show now.
     pub fn caption(&self, overview: &Overview) -> Caption {
-        if let Some(caption) = self.undecided_election(overview).or_else(|| self.repair_caption(overview)) {
+        self.caption_with_job(overview, self.following.job)
+    }
+
+    /// Like [`World::caption`], for a picture that follows `job`.
+    pub fn caption_with_job(&self, overview: &Overview, job: Option<u64>) -> Caption {
+        let story = job.and_then(|job| self.story(job));
+        let urgent = self.undecided_election(overview);
+        let urgent = urgent.or_else(|| self.job_step_caption(overview, story.as_ref()?));
+        if let Some(caption) = urgent.or_else(|| self.joint_caption(overview)).or_else(|| self.repair_caption()) {
             return caption;
         }
         // Only describe an event if it is recent, and no node has gone down since.
         let down = self.nodes.iter().filter(|node| self.is_down(overview, node)).map(last_heard_ms).max();
         let is_within = |at_ms, span_ms| at_ms >= down.unwrap_or(0) && self.age_ms(at_ms) <= span_ms;
         let within = |span_ms| self.events.rare().rev().take_while(move |o| is_within(o.at_ms, span_ms));
+        // Say why an election has failed, until the next one begins or is won.
+        let since_last_campaign =
+            within(READING_MS).take_while(|o| !matches!(o.new_role(), Some(Role::Candidate | Role::Leader)));
+        let mut news = since_last_campaign.filter(|o| o.new_role().is_some() && !self.is_futile_again(overview, o));
+        if let Some(failure) = news.find_map(|o| self.explain_failed_election(overview, o)) {
+            return failure.into();
+        }
         let is_beyond_pre_votes =
             overview.leader.is_some() || self.live_statuses().any(|status| status.role() == Role::Candidate);
         let unread = within(READING_MS).filter(|o| !is_pre_vote_step(o) && is_beyond_pre_votes);
@@ -112,16 +132,18 @@ impl World {
         let is_newer = |at_ms| is_within(at_ms, READING_MS) && at_ms > event_ms;
         let work = [self.log_caption(is_newer), self.call_caption(overview, is_newer)];
         let newest = work.into_iter().flatten().max_by_key(|(at_ms, _)| *at_ms).or(event);
-        newest.map_or_else(|| self.situation(overview), |(_, caption)| caption)
+        let caption = newest.map(|(_, caption)| caption);
+        caption.or_else(|| self.job_caption(overview, story.as_ref()?)).unwrap_or_else(|| self.situation(overview))
     }
 
-    fn repair_caption(&self, overview: &Overview) -> Option<Caption> {
-        // A node that joins is still catching up, but the two majorities matter more.
-        let repair = self.repair().filter(|_| overview.network.voters.outgoing.is_empty())?;
+    fn repair_caption(&self) -> Option<Caption> {
+        let repair = self.repair()?;
         let kinds: &[MessageKind] = match self.repair_step(repair) {
             RepairStep::Request => &[MessageKind::Append],
             RepairStep::FailedCheck => &[],
             RepairStep::Rejection => &[MessageKind::AppendRejected],
+            RepairStep::SnapshotOffer | RepairStep::SnapshotContent => &[MessageKind::Snapshot],
+            RepairStep::SnapshotWanted => &[MessageKind::SnapshotWanted],
             RepairStep::Success => &[MessageKind::AppendAccepted],
         };
         Some(Caption::about(Subject::of(kinds, repair.follower()), self.explain_repair(repair)))
@@ -135,12 +157,11 @@ impl World {
             What::RoleChanged(new) => self.explain_role(overview, o, new.role(), new.cause.unwrap_or_default())?,
             What::VoteCast(vote) => self.explain_vote(overview, o, vote)?,
             What::ReplicationChanged(changed) if changed.replication() == Replication::Snapshot => {
-                let follower = self.name(NodeId(changed.peer));
-                (Tone::Warn, format!("{node} no longer has the entries that {follower} lacks, so it sends a snapshot."))
+                repair::explain_offer(&node, &self.name(NodeId(changed.peer)))
             }
             What::Discarded(old) => (
                 Tone::Bad,
-                format!("{node} overwrites its log from entry {} on: that part was never committed.", old.from),
+                format!("{node} overwrites its log from entry {} on: that part was not committed.", old.from),
             ),
             What::FaultStarted(started) => match faults::kind(started)? {
                 Fault::ElectionTimeout(_) | Fault::Kill(_) => return None,
@@ -159,10 +180,7 @@ impl World {
                 (Tone::Plain, format!("{node} starts as a follower, with the log that is on its disk."))
             }
             What::MembershipChanged(_) => self.explain_membership(overview, o)?,
-            What::SnapshotInstalled(snapshot) => (
-                Tone::Good,
-                format!("{node} takes the leader's snapshot in place of all entries up to {}.", snapshot.index),
-            ),
+            What::SnapshotInstalled(snapshot) => repair::explain_installed(&node, snapshot.index),
             What::TransferStarted(transfer) => (
                 Tone::Plain,
                 format!(
@@ -180,6 +198,7 @@ impl World {
     fn is_futile_again(&self, overview: &Overview, o: &Observation) -> bool {
         let candidate = match &o.what {
             _ if o.new_role() == Some(Role::PreCandidate) => o.node,
+            Some(What::RoleChanged(new)) if new.cause.unwrap_or_default().reason() == Reason::ElectionLost => o.node,
             Some(What::VoteCast(vote)) if vote.pre => vote.candidate,
             _ => return false,
         };
@@ -233,6 +252,9 @@ impl World {
             }
             (Role::Candidate, Reason::Transfer) => {
                 format!("{other} hands over, so {node} begins {term} and asks for votes.")
+            }
+            (Role::Candidate, Reason::Fault) => {
+                format!("{node} begins {term} without a pre-vote, votes for itself and asks for votes.")
             }
             (Role::Candidate, _) => {
                 format!("{node} won the pre-vote. It begins {term}, votes for itself and asks for votes.")

@@ -1,15 +1,41 @@
 //! Writes the captions about a change of members: the learner, the two majorities, and the end.
 
-use raftdeck_shared::wire::{Observation, observation::What};
+use raftdeck_shared::wire::{MessageKind, Observation, observation::What};
 use raftdeck_text::tone::Tone;
 
-use super::caption::Sentence;
+use super::caption::{Caption, Sentence, Subject};
 use crate::{
-    health::quorum::Nodes,
-    world::{World, overview::Overview},
+    health::quorum::{Nodes, Voters},
+    world::{World, joint::Joint, overview::Overview},
 };
 
 impl World {
+    /// Tells how far a leader that can commit is from the two majorities of a joint membership.
+    pub(super) fn joint_caption(&self, overview: &Overview) -> Option<Caption> {
+        overview.leader?;
+        let joint = self.joint()?;
+        let Voters { current: new, outgoing: old } = &joint.voters;
+        let subject = |kinds| Subject::of(kinds, joint.leader);
+        let (agreed, waiting) = match (joint.count(old).is_majority(), joint.count(new).is_majority()) {
+            (true, false) => ("old", "new"),
+            (false, true) => ("new", "old"),
+            _ if self.is_acknowledging(&joint) => {
+                let text = "The followers store old+new, and reply. The leader counts each group apart.";
+                return Some(Caption::about(subject(&[MessageKind::AppendAccepted]), (Tone::Warn, text.into())));
+            }
+            _ => return Some(Caption::about(subject(&[MessageKind::Append]), self.changing_members(overview)?)),
+        };
+        let text = format!(
+            "The {agreed} voters have a majority, but the {waiting} voters do not. So old+new is not committed yet."
+        );
+        Some(Caption::about(subject(&[MessageKind::AppendAccepted]), (Tone::Warn, text)))
+    }
+
+    /// Returns true if a follower has the joint membership.
+    fn is_acknowledging(&self, joint: &Joint) -> bool {
+        self.live_statuses().any(|status| status.id() != joint.leader && Voters::of_status(status) == joint.voters)
+    }
+
     /// Describes the step that a change of members has reached, if one is under way.
     pub(super) fn changing_members(&self, overview: &Overview) -> Option<Sentence> {
         let network = &overview.network;

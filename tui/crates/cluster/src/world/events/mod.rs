@@ -12,7 +12,9 @@
 mod call_captions;
 pub mod caption;
 pub mod event_text;
+mod failed_elections;
 pub mod filter;
+mod job_captions;
 mod member_captions;
 mod situation;
 pub mod timeline;

@@ -1,7 +1,7 @@
 //! Writes the captions that tell the cluster's situation, rather than an event.
 
 use raftdeck_shared::{
-    ids::NodeId,
+    ids::{NodeId, Term},
     wire::{MessageKind, Role},
 };
 use raftdeck_text::{format_span_ms, tone::Tone};
@@ -25,8 +25,9 @@ impl World {
     fn split_vote(&self, overview: &Overview) -> Option<Sentence> {
         let term = self.live_statuses().map(|status| status.term).max()?;
         let in_term = || self.live_statuses().filter(|status| status.term == term);
-        let candidates = Vec::from_iter(in_term().filter(|status| status.role() == Role::Candidate));
-        let is_over = in_term().any(|status| matches!(status.role(), Role::Leader | Role::PreCandidate));
+        let candidates = Vec::from_iter(in_term().filter(|status| status.voted_for == status.node));
+        let is_over = self.checks.leaders.contains_key(&Term(term))
+            || in_term().any(|status| status.role() == Role::PreCandidate);
         if candidates.len() < 2 || is_over {
             return None;
         }
@@ -103,11 +104,12 @@ impl World {
 
     /// Describes a cluster that commits while some of its nodes are cut off, or have entries that cannot commit.
     fn divided(&self, overview: &Overview, leader: &Node, stale: Option<&Node>) -> Option<Sentence> {
-        let conflicting = |node: &Node| difference(self, overview, node).map_or(0, |own| own.conflicting);
-        let doomed = self.nodes.iter().filter(|node| node.live()).map(conflicting).max().unwrap_or(0);
+        let lost =
+            |node: &Node| difference(self, overview, node).filter(|own| own.is_lost).map_or(0, |own| own.conflicting);
+        let doomed = self.nodes.iter().filter(|node| node.live()).map(lost).max().unwrap_or(0);
         let cut_off = self.names_of(|node| overview.side(node).is_some_and(|side| Some(side) != overview.side(leader)));
         let others = if doomed > 0 {
-            let holders = self.names_of(|node| node.live() && conflicting(node) > 0);
+            let holders = self.names_of(|node| node.live() && lost(node) > 0);
             let entries = if doomed == 1 { "entry".to_owned() } else { format!("{doomed} entries") };
             format!("the {entries} that only {holders} stored will be overwritten")
         } else if let Some(stale) = stale {

@@ -169,10 +169,11 @@ impl World {
             }
             // The followers' statuses have not caught up with their acknowledgements, so omit the count.
             EntryState::Committed(_) => (Tone::Good, "committed".to_owned()),
-            EntryState::Superseded(count) => (Tone::Bad, format!("on {count} of {voters}, will be overwritten")),
-            EntryState::Overwritten => (Tone::Bad, "overwritten, never committed".to_owned()),
+            EntryState::Differs(count) => (Tone::Warn, format!("on {count} of {voters}, but not on the leader")),
+            EntryState::Lost(0) => (Tone::Bad, "overwritten, never committed".to_owned()),
+            EntryState::Lost(count) => (Tone::Bad, format!("on {count} of {voters}, will be overwritten")),
         };
-        let name = self.entries.name(entry, usize::MAX).unwrap_or_else(|| "job".into());
+        let name = self.entries.job_name(entry);
         Some((tone, format!("{name} in entry {}: {entry_state}.", entry.index)))
     }
 

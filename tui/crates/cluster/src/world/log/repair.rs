@@ -2,7 +2,8 @@
 //! fast to watch unless the cluster runs in slow motion.
 //!
 //! The leader sends entries with the index and term of the *previous* entry. If the follower lacks that entry, it
-//! rejects them, and the leader steps its *next index* back and tries again (section 5.3 of the Raft paper).
+//! rejects them, and the leader steps its *next index* back and tries again (section 5.3 of the Raft paper). If the
+//! leader has compacted the entries that the follower lacks, it sends a snapshot instead (section 7).
 
 use std::collections::BTreeMap;
 
@@ -12,7 +13,7 @@ use raftdeck_shared::{
 };
 use raftdeck_text::tone::Tone;
 
-use super::replication::conflicts;
+use super::entries::differs;
 use crate::world::{World, events::caption::Sentence, messages::traffic::is_slow, node::Node};
 
 /// The part of a rejection's flight in which we explain the failed check, before we say what the leader will do.
@@ -48,6 +49,10 @@ pub enum RepairStep {
     FailedCheck,
     /// The rejection travels.
     Rejection,
+    SnapshotOffer,
+    /// The follower asks for the snapshot's file.
+    SnapshotWanted,
+    SnapshotContent,
     Success,
 }
 
@@ -63,6 +68,14 @@ impl Repair {
 
     pub fn follower(&self) -> NodeId {
         NodeId(self.request.to)
+    }
+
+    pub fn is_snapshot(&self) -> bool {
+        self.request.kind() == MessageKind::Snapshot
+    }
+
+    fn is_asking_for_snapshot(&self) -> bool {
+        self.reply.is_some_and(|reply| reply.kind() == MessageKind::SnapshotWanted)
     }
 
     pub fn previous(&self) -> u64 {
@@ -94,19 +107,36 @@ impl World {
         match message.kind() {
             // Recordings of 0.7.0 and earlier lack the previous term.
             MessageKind::Append if message.log_term > 0 || previous_index(message) == 0 => self.track_request(message),
-            MessageKind::AppendAccepted | MessageKind::AppendRejected => {
+            MessageKind::Snapshot => self.track_snapshot(message),
+            MessageKind::AppendAccepted | MessageKind::AppendRejected | MessageKind::SnapshotWanted => {
                 let Some(repair) = self.repairs.0.get_mut(&NodeId(message.from)) else { return };
-                let is_accepted = message.kind() == MessageKind::AppendAccepted;
-                let is_answer = if is_accepted {
-                    message.index >= repair.request.index
-                } else {
-                    message.index == repair.previous()
+                let is_answer = match message.kind() {
+                    MessageKind::AppendAccepted => message.index >= repair.request.index,
+                    MessageKind::AppendRejected => !repair.is_snapshot() && message.index == repair.previous(),
+                    _ => repair.is_snapshot() && !repair.request.has_content && repair.reply.is_none(),
                 };
-                if is_answer && repair.reply.is_none() && message.term == repair.request.term {
+                let is_open = repair.reply.is_none() || repair.is_asking_for_snapshot();
+                if is_answer && is_open && message.term == repair.request.term {
                     repair.reply = Some(*message);
                 }
             }
             _ => {}
+        }
+    }
+
+    fn track_snapshot(&mut self, request: &SentMessage) {
+        let before = self.repairs.0.get(&NodeId(request.to)).filter(|repair| self.is_current(repair));
+        // The leader repeats its offer until it is answered, and a large file has many parts.
+        let is_repeat = before.is_some_and(|repair| {
+            repair.is_snapshot()
+                && repair.request.index == request.index
+                && (repair.request.has_content || !request.has_content)
+        });
+        if !is_repeat {
+            let began_run_ms = before.map_or(self.now.run_ms, |repair| repair.began_run_ms);
+            let repair =
+                Repair { request: *request, reply: None, stepped_back_from: None, overwrites_from: None, began_run_ms };
+            self.repairs.0.insert(repair.follower(), repair);
         }
     }
 
@@ -116,7 +146,8 @@ impl World {
         };
         let previous = previous_index(request);
         let before = self.repairs.0.get(&NodeId(request.to)).filter(|repair| self.is_current(repair));
-        let overwrites_from = (previous + 1..=request.index).find(|index| conflicts(follower, leader, Index(*index)));
+        let is_replaced = |index: &u64| follower.entry_at(Index(*index)).is_some_and(|entry| differs(entry, leader));
+        let overwrites_from = (previous + 1..=request.index).find(is_replaced);
         let lags = leader.last_status().is_some_and(|status| previous < status.commit);
         let is_part = match before {
             // The leader keeps sending new entries until it learns of a rejection.
@@ -154,7 +185,8 @@ impl World {
         let newest = repair.newest_message();
         let is_in_term =
             |id| self.by_id(id).and_then(Node::live_status).is_some_and(|status| status.term <= repair.request.term);
-        let linger_ms = if repair.reply.is_some() { LINGER_MS } else { REPLY_MS };
+        // A follower takes a moment to install a snapshot.
+        let linger_ms = if repair.reply.is_some() || repair.is_snapshot() { LINGER_MS } else { REPLY_MS };
         self.age_ms(newest.at_ms) <= u64::from(newest.delay_ms) + linger_ms
             && is_in_term(repair.leader())
             && is_in_term(repair.follower())
@@ -164,6 +196,10 @@ impl World {
 
     /// Returns the repair to show. Of several, we stay with the one that began first.
     pub fn repair(&self) -> Option<&Repair> {
+        // A node that joins is still catching up, but the two majorities matter more.
+        if self.joint_entry().is_some() {
+            return None;
+        }
         self.repairs.0.values().filter(|repair| self.is_current(repair)).min_by_key(|repair| repair.began_run_ms)
     }
 
@@ -173,7 +209,10 @@ impl World {
                 RepairStep::FailedCheck
             }
             Some(_) => RepairStep::Rejection,
+            None if repair.is_asking_for_snapshot() => RepairStep::SnapshotWanted,
             None if repair.reply.is_some() => RepairStep::Success,
+            None if repair.request.has_content => RepairStep::SnapshotContent,
+            None if repair.is_snapshot() => RepairStep::SnapshotOffer,
             None => RepairStep::Request,
         }
     }
@@ -226,9 +265,19 @@ impl World {
                  entry that they share.",
                 self.next_index_after(repair).unwrap_or(previous)
             ),
+            (RepairStep::SnapshotOffer, _) => return explain_offer(&leader, &follower),
+            (RepairStep::SnapshotWanted, _) => {
+                format!("{follower} does not have that snapshot yet, and asks for its data.")
+            }
+            (RepairStep::SnapshotContent, _) => {
+                format!("The snapshot is the state after entry {}: all jobs, keys and members.", repair.request.index)
+            }
+            (RepairStep::Success, _) if repair.is_snapshot() => {
+                return explain_installed(&follower, repair.request.index);
+            }
             (RepairStep::Success, _) => {
                 let outcome = match repair.overwrites_from {
-                    Some(from) => format!("overwrites its log from entry {from} on. That part was never committed."),
+                    Some(from) => format!("overwrites its log from entry {from} on. That part was not committed."),
                     None if repair.request.entries == 0 => format!("has the log of {leader} up to entry {previous}."),
                     None => format!("stores {entries}, which it had missed."),
                 };
@@ -237,4 +286,12 @@ impl World {
         };
         (Tone::Warn, text)
     }
+}
+
+pub(crate) fn explain_offer(leader: &str, follower: &str) -> Sentence {
+    (Tone::Warn, format!("{leader} no longer has the entries that {follower} lacks, so it sends a snapshot."))
+}
+
+pub(crate) fn explain_installed(follower: &str, index: u64) -> Sentence {
+    (Tone::Good, format!("{follower} takes the leader's snapshot in place of all entries up to {index}."))
 }

@@ -2,6 +2,7 @@
 
 use raftdeck_shared::{ids::Index, wire::Problem};
 
+use super::entries::EntryState;
 use crate::{
     diagnosis::Kind,
     faults,
@@ -14,8 +15,10 @@ use crate::{
 pub struct Difference {
     /// The number of entries that the node lacks.
     pub behind: u64,
-    /// The number of entries that the node will have to discard.
+    /// The number of entries that differ from the leader's, or are lost.
     pub conflicting: u64,
+    /// Whether those entries are lost. What rules out the first of them rules out all.
+    pub is_lost: bool,
 }
 
 /// Compares a node's log with the leader's, or else with the newest. A healthy follower counts as in sync.
@@ -30,25 +33,24 @@ pub fn difference(world: &World, overview: &Overview, node: &Node) -> Option<Dif
     // Only uncommitted entries can conflict. The first conflict is either the first uncommitted entry or at a term
     // change in one of the logs, so we only check those indexes.
     let starts = node.log.changes().chain(reference.log.changes()).chain([status.commit.saturating_add(1)]);
-    let is_conflict = |index: &u64| *index > status.commit && conflicts(node, reference, Index(*index));
-    let first_conflict = if overview.leader.is_some() { starts.filter(is_conflict).min() } else { None };
-    let agreed = first_conflict.map_or(status.last, |index| index - 1);
-    Some(Difference { behind: reference_last.saturating_sub(agreed), conflicting: status.last.saturating_sub(agreed) })
+    let conflict_at = |index: u64| match world.entry_state(overview, node.entry_at(Index(index))?)? {
+        EntryState::Differs(_) => Some((index, false)),
+        EntryState::Lost(_) => Some((index, true)),
+        EntryState::Committed(_) | EntryState::Stored(_) => None,
+    };
+    let first_conflict = starts.filter(|index| *index > status.commit).filter_map(conflict_at).min();
+    let agreed = first_conflict.map_or(status.last, |(index, _)| index - 1);
+    Some(Difference {
+        behind: reference_last.saturating_sub(agreed),
+        conflicting: status.last.saturating_sub(agreed),
+        is_lost: first_conflict.is_some_and(|(_, is_lost)| is_lost),
+    })
 }
 
 /// Returns the node to compare the others with: the leader or, without one, the node with the newest log.
 pub fn reference<'a>(world: &'a World, overview: &Overview) -> Option<&'a Node> {
     let leader = overview.leader.and_then(|slot| world.node(slot));
     leader.or_else(|| world.nodes.iter().max_by_key(|node| node.last_status().map(Status::log_end)))
-}
-
-/// Returns true if the leader will overwrite the node's entry at `index`.
-pub fn conflicts(node: &Node, leader: &Node, index: Index) -> bool {
-    let Some(term) = node.log.term_at(index) else { return false };
-    let differs = leader.log.term_at(index).is_some_and(|leader_term| leader_term != term);
-    // An entry beyond the end of the leader's log conflicts too, if the leader has a later term.
-    let is_beyond = leader.last_status().is_some_and(|status| index.0 > status.last && status.term > term.0);
-    differs || is_beyond
 }
 
 /// Returns the last index and the commit index of a node.

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use raftdeck_shared::ids::{Index, Term};
 
-use super::replication::{difference, log_ends, reference};
+use super::replication::{Difference, difference, log_ends, reference};
 use crate::world::{World, fact::Slot, node::Node, overview::Overview};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -36,8 +36,9 @@ pub struct Counts {
     pub older: u64,
     pub newer: u64,
     pub uncommitted: u64,
-    /// The entries that the leader will overwrite.
+    /// The entries that differ from the leader's, and whether they are lost.
     pub conflicting: u64,
+    pub is_lost: bool,
     pub last_term: Term,
     /// The match index and the next index that the leader keeps for this log.
     pub progress: Option<(u64, u64)>,
@@ -99,7 +100,7 @@ impl World {
 
     fn count_log(&self, overview: &Overview, node: &Node, divide: u64) -> Option<Counts> {
         let (last, commit) = log_ends(self, overview, node)?;
-        let conflicting = difference(self, overview, node)?.conflicting;
+        let Difference { conflicting, is_lost, .. } = difference(self, overview, node)?;
         let agreeing = last - conflicting;
         let committed = commit.min(agreeing);
         let leader = overview.leader.and_then(|slot| self.node(slot)?.last_status());
@@ -109,6 +110,7 @@ impl World {
             newer: committed.saturating_sub(divide - 1),
             uncommitted: agreeing - committed,
             conflicting,
+            is_lost,
             last_term: node.last_status()?.log_end().0,
             progress: peer.map(|peer| (peer.match_index, peer.next_index)),
         })
