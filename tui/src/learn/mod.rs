@@ -40,7 +40,7 @@ use crate::{
 
 #[derive(Debug, Args)]
 pub struct Learn {
-    /// Name or number of the lesson; omit it to list all lessons
+    /// Name of the lesson; omit it to list all lessons
     #[arg(value_name = "NAME")]
     name: Option<String>,
     /// Take the lesson from this file
@@ -79,7 +79,6 @@ const SIZE: (u16, u16) = (80, 24);
 const READING_PAUSE: Duration = Duration::from_secs(30);
 
 const TABLE: Columns = &[
-    column("number", 2),
     column("name", 0).titled("LESSON"),
     column("title", 0),
     column("minutes", 1),
@@ -137,8 +136,7 @@ async fn run_on_real_nodes(entry: Entry, console_args: &ConsoleArgs) -> Result<(
     print_to_stderr("starting the nodes ..");
     let cluster = signals.or("learn", throwaway::start("learn", &entry.scenario)).await?;
     raftdeck_console::learn(&Target::of_directory(&cluster.directory), entry.lesson, console_args).await?;
-    let in_order = library::sections()?.into_iter().flat_map(|section| section.lessons);
-    if let Some(next) = in_order.skip_while(|other| other.number != entry.number).nth(1) {
+    if let Some(next) = library::lessons()?.into_iter().skip_while(|other| other.name != entry.name).nth(1) {
         print_to_stderr(&format!("next lesson: raftdeck learn {}", next.name));
     }
     Ok(())
@@ -148,15 +146,12 @@ async fn run_on_real_nodes(entry: Entry, console_args: &ConsoleArgs) -> Result<(
 fn list(lessons: &[Entry], out: &Out) -> Result<Outcome, Failure> {
     let row = |entry: &Entry| {
         Row::new(&entry.name)
-            .field("number", entry.number as u64)
             .name("name", &entry.name)
             .field("title", &*entry.lesson.title)
             .field("minutes", entry.lesson.minutes().to_string())
             .field("runs_on", entry.runs_on())
     };
-    let mut sections = library::sections()?;
-    // Print the course section last, so that it doesn't scroll off a small screen.
-    sections.rotate_left(1);
+    let sections = library::sections()?;
     // The sections are parts of one table, so that their columns line up.
     let rows = Vec::from_iter(sections.iter().flat_map(|section| &section.lessons).map(row));
     let table = table(TABLE, out.columns, &rows);
@@ -247,19 +242,9 @@ mod tests {
         check_lessons(usize::MAX).await;
     }
 
-    #[test]
-    fn each_lesson_is_listed_once() {
-        let sections = library::sections().unwrap();
-        assert_eq!(sections[0].lessons.len(), 9);
-        let mut numbers =
-            Vec::from_iter(sections.iter().flat_map(|section| &section.lessons).map(|entry| entry.number));
-        numbers.sort_unstable();
-        assert_eq!(numbers, Vec::from_iter(1..=library::lessons().unwrap().len()));
-    }
-
     /// Writes the handouts of the first lessons, and plays them with and without the pauses of a reader.
     async fn check_lessons(count: usize) {
-        for entry in library::lessons().unwrap().into_iter().filter(|entry| entry.number <= count) {
+        for entry in library::lessons().unwrap().into_iter().take(count) {
             if entry.needs_real_nodes() {
                 assert!(check_in_simulator(&entry).unwrap_err().to_string().contains("runs only on real nodes"));
                 continue;

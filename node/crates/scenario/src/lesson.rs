@@ -12,6 +12,11 @@ use crate::{
 };
 
 impl Scenario {
+    #[must_use]
+    pub fn is_lesson(&self) -> bool {
+        self.lines.iter().any(|line| matches!(line.command, Some(Statement::Lesson(LessonLine::Title(_)))))
+    }
+
     /// Returns the scenario with a pause before each step, as if a reader stopped there.
     #[must_use]
     pub fn with_pauses(&self, pause: Duration) -> Scenario {
@@ -227,7 +232,7 @@ mod tests {
             (
                 "look cluster",
                 "look roof",
-                "line 13: expected a view (cluster, election, jobs, queues, log, faults, keys, placement), got \"roof\"",
+                "line 13: expected a view (cluster, job, election, jobs, queues, log, faults, keys, placement), got \"roof\"",
             ),
         ] {
             assert!(LESSON.contains(from), "{from}");

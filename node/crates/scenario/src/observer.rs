@@ -31,6 +31,8 @@ pub enum Update {
     Down(NodeId, String),
     /// The keys or the watches of a node have changed.
     Keys(NodeId, Arc<wire::KeysSummary>),
+    /// The newest job has changed. Only reported in slow motion.
+    Job(Arc<wire::Job>),
     /// A node observed something.
     Observed(Box<wire::Observation>),
     /// A node sent a message.

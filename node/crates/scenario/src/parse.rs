@@ -173,6 +173,7 @@ fn parse_statement(words: &[&str]) -> Result<Statement, String> {
             _ => return Err(format!("expected 1 to {SUBMIT_MAX} jobs, got {count}")),
         },
         ["read", name] => Statement::Ask(node(name)?, Request::Read),
+        ["write", name, value] => Statement::Ask(node(name)?, Request::Write(number(value)?)),
         ["session", name, client] => Statement::Ask(node(name)?, Request::Session(client_name(client)?)),
         ["call", name, client, "submit"] => Statement::Ask(node(name)?, Request::Call(client_name(client)?)),
         ["again", name, client] => Statement::Ask(node(name)?, Request::Again(client_name(client)?, None)),

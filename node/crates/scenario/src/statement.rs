@@ -17,6 +17,16 @@
 //! Each request (`submit`, `read`, `transfer`, `add`, ...) comes from a client of its own. Clients are numbered from 1
 //! in the order of the file: `expect client 3 done` is about the third request.
 //!
+//! The manual and the lessons write faults as the shell does. These statements are for testing Raft itself. Their faults
+//! never end by themselves, and `heal` ends only the cuts:
+//!
+//! - `crash n1`, `start n1`, `pause n1`, `resume n1`: ends, starts, pauses or resumes the process.
+//! - `hold n1`, `disk n1 200ms`, `release n1`: makes the disk hang or slow, or ends that.
+//! - `fill n1`, `free n1`, `fail n1`: makes the disk low on space, ends that, or fails its next fsync.
+//! - `cut n1 -> n2 n3`: drops only the messages from left to right.
+//! - `loss 10%`, `duplicate 10%`, `delay 5ms..50ms`: sets the conditions of all links.
+//! - `clock n1 +5s`: moves the wall clock.
+//!
 //! These statements run only in the simulator:
 //!
 //! - `cluster 3 batch 1`: limits an append to one entry; `batch 1` may also follow `slow-motion`.
@@ -127,6 +137,8 @@ pub enum Request {
     /// Submit this many jobs, each in its own request.
     Submit(u64),
     Read,
+    /// Put this value into the key `x`.
+    Write(u64),
     /// Open a session for the client with this name.
     Session(String),
     /// Submit a job, as the next call of the client's session.

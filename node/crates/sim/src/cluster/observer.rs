@@ -7,6 +7,7 @@ use std::{
     sync::Arc,
 };
 
+use raftdeck_jobs::JobId;
 use raftdeck_raft::{Envelope, GroupId, NodeId};
 use raftdeck_replica::{
     codec::{message::encode, observation::to_wire, summary},
@@ -16,7 +17,7 @@ use raftdeck_scenario::{
     action::ActionKind,
     observer::{Frame, Observer, Update},
 };
-use raftdeck_shared::wire;
+use raftdeck_shared::wire::{self, jobs_changed::Event as JobEvent, observation::What};
 
 use super::{
     event::{ClusterEvent, TICK},
@@ -38,6 +39,9 @@ pub(super) struct ObserverState {
     pub(super) runs: BTreeMap<NodeId, Option<u64>>,
     /// The last summary of each node's keys.
     pub(super) keys: BTreeMap<NodeId, Arc<wire::KeysSummary>>,
+    pub(super) newest_job: Option<JobId>,
+    /// That job, as it was last reported.
+    pub(super) job: Option<Arc<wire::Job>>,
     /// The number of observations of each node.
     pub(super) seqs: BTreeMap<NodeId, u64>,
     /// When each node last received a message from each peer.
@@ -74,6 +78,8 @@ impl ObserverState {
             with_answers,
             runs: BTreeMap::new(),
             keys: BTreeMap::new(),
+            newest_job: None,
+            job: None,
             seqs: BTreeMap::new(),
             last_contact_us: BTreeMap::new(),
             down_reasons: BTreeMap::new(),
@@ -169,6 +175,9 @@ impl ObserverState {
         *seq += 1;
         let observation = to_wire(GroupId::FIRST, TICK, event);
         let seq = *seq;
+        if let Some(What::Job(wire::JobsChanged { event: Some(JobEvent::Submitted(jobs)), .. })) = &observation.what {
+            self.newest_job = self.newest_job.max(Some(JobId(jobs.last)));
+        }
         self.updates.push(Update::Observed(Box::new(wire::Observation {
             seq,
             node: node.0,

@@ -14,7 +14,8 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use raftdeck_raft::NodeId;
 use raftdeck_replica::{
-    codec::summary,
+    codec::{job::job_to_wire, summary},
+    key_summary::value_of_x,
     status::{BusiestQueues, replica_status},
 };
 use raftdeck_scenario::{
@@ -25,7 +26,7 @@ use raftdeck_scenario::{
 use raftdeck_shared::wire::{self, fault_spec::Fault};
 use raftdeck_types::Millis;
 
-use super::{Cluster, Node, event::TICK_US, observer::ObserverState, transcript};
+use super::{Cluster, EPOCH_MS, Node, event::TICK_US, observer::ObserverState, transcript};
 
 /// How often the status of every node is reported.
 const STATUS_EVERY_US: u64 = 100_000;
@@ -99,10 +100,29 @@ impl Cluster {
                 watch.updates.push(Update::Keys(*id, keys));
             }
         }
+        if let Some(job) = self.job_on_stage(watch).filter(|job| watch.job.as_deref() != Some(job)) {
+            watch.updates.push(Update::Job(Arc::clone(watch.job.insert(Arc::new(job)))));
+        }
         // Send a frame at least once per tick, so that the observer sees time pass even when nothing changes.
         if !watch.updates.is_empty() || self.now_us >= watch.last_frame_us + TICK_US {
             watch.send(self.now_us);
         }
+    }
+
+    /// In slow motion, returns the newest job as the most advanced node has it, with its times in virtual time.
+    fn job_on_stage(&self, watch: &ObserverState) -> Option<wire::Job> {
+        let replicas = self.nodes.keys().filter_map(|id| self.replica(*id));
+        let replica = replicas.max_by_key(|replica| replica.machine().applied())?;
+        let machine = replica.machine();
+        let id = watch.newest_job.filter(|_| replica.raft().is_slow_motion())?;
+        let mut job = job_to_wire(&*machine.service().jobs.job(id)?, machine.skipped().unwrap_or_default(), true);
+        let events = job.history.iter_mut().map(|event| &mut event.at_ms);
+        let optional = [&mut job.deadline_ms, &mut job.started_at_ms, &mut job.ended_at_ms, &mut job.finished_at_ms];
+        for at_ms in events.chain(optional.into_iter().flatten()).chain([&mut job.submitted_at_ms, &mut job.run_at_ms])
+        {
+            *at_ms = at_ms.saturating_sub(EPOCH_MS);
+        }
+        Some(job)
     }
 
     /// Returns the status of a node's replica, or `None` if the node is down.
@@ -123,7 +143,10 @@ impl Cluster {
         let node = self.nodes.get(&id)?;
         let mut status = self.status(id)?;
         let up = node.up.as_ref()?;
-        status.entries = summary::of_last_entries(up.scheduler.replica().raft(), false);
+        let replica = up.scheduler.replica();
+        let with_x = replica.raft().is_slow_motion();
+        status.entries = summary::of_last_entries(replica.raft(), with_x);
+        status.x = if with_x { value_of_x(&replica.machine().service().keys) } else { None };
         status.name = id.to_string();
         status.cluster_id = CLUSTER.into();
         status.boot_id = format!("run {}", node.run);

@@ -68,6 +68,7 @@ pub(crate) fn play_observed(
             (Some(Statement::Cluster { nodes, batch, timing, .. }), _) => {
                 let world = Simulated::new(*nodes, *batch, *timing, seed).map_err(|broken| stopped(broken.into()))?;
                 let player = player.insert(Player::new(world));
+                player.world.is_lesson = scenario.is_lesson();
                 if let Some(observer) = observer {
                     let intro = scenario.lines[..=at].iter().map(|line| line.text.clone());
                     player.world.cluster.attach_observer(Arc::clone(observer), true, intro);

@@ -6,13 +6,14 @@ use std::{collections::BTreeMap, fmt};
 
 use bytes::Bytes;
 use raftdeck_jobs::{Ack, Acks, Claim, JobId, LeaseToken, NewJob, Op, Reply, SessionCall, SessionId, Submit};
+use raftdeck_keys::{Action, Put};
 use raftdeck_raft::{Index, NodeId};
 use raftdeck_replica::group::{Applied, Change, Refused, Replica, Ticket};
 use raftdeck_scenario::{
     statement::{ClockSetting, Condition, NodeAction, Request, RequestState, Statement, View},
     world::{Answer, Nodes, Stop, World},
 };
-use raftdeck_shared::cluster::Timing;
+use raftdeck_shared::{cluster::Timing, etcd::REGISTER_KEY};
 use raftdeck_types::Millis;
 
 use super::programs::{Executor, SimulatedHost};
@@ -60,6 +61,8 @@ pub(crate) struct Simulated {
     timed: BTreeMap<shell::TimedFault, u64>,
     /// The message delay in slow motion. Delays set by the scenario are added to it.
     base_delay_us: u64,
+    /// In a lesson, a fault without `--for` lasts until it is healed, as on real nodes.
+    pub(crate) is_lesson: bool,
 }
 
 impl Simulated {
@@ -76,6 +79,7 @@ impl Simulated {
             clocks: BTreeMap::new(),
             timed: BTreeMap::new(),
             base_delay_us: timing.message_delay_ms * 1000,
+            is_lesson: false,
         };
         if timing.is_slow_motion() {
             world.set_condition(Condition::Delay(0, 0));
@@ -155,6 +159,11 @@ impl Simulated {
                 };
                 let ack = Ack::new(job, token, Bytes::new());
                 self.cluster.request(node, Op::Ack(Acks { acks: vec![ack] }))?;
+                return Ok(());
+            }
+            Request::Write(value) => {
+                let put = Put { key: REGISTER_KEY.into(), value: value.to_string().into(), ..Put::default() };
+                self.cluster.request_keys(node, raftdeck_keys::Op::Do(Action::Put(put)))?;
                 return Ok(());
             }
             Request::Read => Control::Read,

@@ -8,10 +8,14 @@ use std::{
     time::{Duration, Instant},
 };
 
-use raftdeck_cluster::world::submit_step::{Step, SubmitOutcome};
+use raftdeck_cluster::world::{
+    calls,
+    submit_step::{Step, SubmitOutcome},
+};
 use raftdeck_scenario::{statement::RequestState, world::Answer};
 use raftdeck_shared::{
     client::{Channel, ClusterCredentials, admin, jobs},
+    etcd::etcdserverpb::kv_client::KvClient,
     task,
     wire::{
         Ack, AckRequest, ClaimRequest, LeaseRef, MembersRequest, NewJob, OpenSessionRequest, SessionCall,
@@ -25,6 +29,7 @@ use crate::{
     caller::{Caller, Sink},
     command::Command,
     connect::{Target, one_node},
+    keys::register,
 };
 
 /// The same handler as in the simulator. If a node's executor is on, it may run these jobs before our workers do.
@@ -237,6 +242,14 @@ impl Clients {
             let members = admin(node?).members(MembersRequest {}).await;
             let members = members.map_err(|status| Status::aborted(status.message()))?;
             Ok(members.into_inner().index.to_string())
+        });
+    }
+
+    pub(super) fn write(&mut self, api: &str, value: u64) {
+        let node = self.node(api);
+        self.send(async move {
+            register::send(KvClient::new(node?), None, calls::Request::Write(value)).await?;
+            Ok(value.to_string())
         });
     }
 

@@ -11,28 +11,45 @@ mod embedded {
     include!(concat!(env!("OUT_DIR"), "/embedded.rs"));
 }
 
-/// The introductory lessons, in order.
-const COURSE: [&str; 9] = [
-    "first-election",
-    "how-an-entry-is-committed",
-    "leader-dies",
-    "split-vote",
-    "split-brain",
-    "no-quorum",
-    "log-repair",
-    "log-decides",
-    "catching-up",
-];
-
-/// The numbers of the other lessons, by topic.
-const TOPICS: [(&str, &[usize]); 7] = [
-    ("Elections and networks", &[7, 14, 15, 16, 17]),
-    ("Commits and reads", &[4, 10, 18, 28]),
-    ("Disks", &[11, 12, 13, 24, 25, 39]),
-    ("Membership", &[20, 21, 22, 23]),
-    ("Jobs", &[26, 27, 29]),
-    ("Coordination through keys", &[30, 31, 32, 33, 34]),
-    ("Several Raft groups", &[35, 36, 37, 38]),
+/// The names of the lessons by topic, in the recommended order. The first topic is the course.
+const TOPICS: [(&str, &[&str]); 8] = [
+    (
+        "The course",
+        &[
+            "first-election",
+            "how-an-entry-is-committed",
+            "leader-dies",
+            "split-vote",
+            "split-brain",
+            "no-quorum",
+            "log-repair",
+            "log-decides",
+            "figure-8",
+            "three-to-five",
+            "catching-up",
+            "a-worker-dies",
+        ],
+    ),
+    ("Elections and networks", &["why-pre-vote", "freeze-the-leader", "one-way-cut", "broken-switch", "chain-of-five"]),
+    ("Commits and reads", &["old-leaders-promise", "received-is-not-committed", "stale-reads"]),
+    (
+        "Disks",
+        &[
+            "slow-disk-of-a-follower",
+            "slow-disks-of-a-majority",
+            "slow-disk-of-the-leader",
+            "pull-the-plug",
+            "a-disk-forgets",
+            "a-bit-flips",
+        ],
+    ),
+    ("Membership", &["death-during-a-change", "remove-the-leader", "two-and-four-nodes"]),
+    ("Jobs", &["sent-twice-done-once", "clocks-lie"]),
+    (
+        "Coordination through keys",
+        &["herd-effect", "election-by-keys", "election-by-flooding", "several-leaders", "master-and-workers"],
+    ),
+    ("Several Raft groups", &["add-a-server", "lose-a-server", "re-replicate", "move-a-leader"]),
 ];
 
 /// The lessons under one heading.
@@ -45,8 +62,8 @@ pub struct Section {
 /// A lesson with its text.
 #[derive(Clone, Debug)]
 pub struct Entry {
-    /// The lesson's number in the list, or 0 if it was read from a file.
-    pub number: usize,
+    /// The lesson's position in the list, from 1, or 0 if it was read from a file.
+    number: usize,
     pub name: String,
     pub text: String,
     /// The parsed text. A lesson is a scenario that is divided into steps for the reader.
@@ -104,36 +121,37 @@ impl Entry {
     }
 }
 
-/// Returns all lessons, ordered by the number prefix of their file names.
+/// Returns all lessons in the recommended order.
 pub fn lessons() -> Result<Vec<Entry>, Failure> {
-    let entry = |(number, (file, text)): (usize, &(&str, &str))| {
-        let name = file.trim_start_matches(|c: char| c.is_ascii_digit()).trim_start_matches('-');
-        Entry::new(number, name, (*text).to_owned())
-    };
-    (1..).zip(embedded::LESSONS).map(entry).collect()
+    Ok(sections()?.into_iter().flat_map(|section| section.lessons).collect())
 }
 
-/// Returns all lessons in the recommended order: the course first, and then the others by topic.
+/// Returns the course, and then the other lessons by topic.
 pub fn sections() -> Result<Vec<Section>, Failure> {
-    let all = lessons()?;
-    let course = COURSE.iter().filter_map(|name| all.iter().find(|entry| entry.name == *name));
-    let mut sections = vec![Section { title: "The course: Raft in nine lessons", lessons: course.cloned().collect() }];
-    for (title, numbers) in TOPICS {
-        let lessons = all.iter().filter(|entry| numbers.contains(&entry.number));
-        sections.push(Section { title, lessons: lessons.cloned().collect() });
+    let mut sections = Vec::new();
+    let mut numbers = 1..;
+    for (title, names) in TOPICS {
+        let mut lessons = Vec::new();
+        for (name, number) in names.iter().zip(&mut numbers) {
+            let (_, text) = embedded::LESSONS.iter().find(|(file, _)| file == name).expect("each name has its file");
+            lessons.push(Entry::new(number, name, (*text).to_owned())?);
+        }
+        sections.push(Section { title, lessons });
     }
     Ok(sections)
 }
 
-/// Finds a lesson by its name, its number, or a unique prefix of its name.
+/// Finds a lesson by its name, or by a unique prefix of its name.
 pub fn find(wanted: &str) -> Result<Entry, Failure> {
     let mut lessons = lessons()?;
-    let exact = |entry: &Entry| entry.name == wanted || entry.number.to_string() == wanted;
     let prefix_matches: Vec<usize> =
         (0..lessons.len()).filter(|index| lessons[*index].name.starts_with(wanted)).collect();
-    match (lessons.iter().position(exact), &prefix_matches[..]) {
+    match (lessons.iter().position(|entry| entry.name == wanted), &prefix_matches[..]) {
         (Some(index), _) | (None, &[index]) => Ok(lessons.swap_remove(index)),
-        (None, _) => Err(format!("no lesson {wanted:?}: `raftdeck learn` lists them").into()),
+        (None, _) => {
+            Err(format!("no lesson {wanted:?}: expected a name such as first-election; `raftdeck learn` lists them")
+                .into())
+        }
     }
 }
 
@@ -156,4 +174,27 @@ pub fn read(name: &str) -> Result<String, Failure> {
     };
     let known = scenarios().find(|(known, _)| *known == name).map(|(_, text)| text.to_owned());
     known.ok_or_else(|| format!("{name}: {error}").into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_file_is_listed_once() {
+        let mut listed = Vec::from_iter(lessons().unwrap().into_iter().map(|entry| entry.name));
+        let mut files = Vec::from_iter(embedded::LESSONS.iter().map(|(file, _)| *file));
+        listed.sort();
+        files.sort_unstable();
+        assert_eq!(listed, files);
+    }
+
+    #[test]
+    fn lessons_write_faults_as_the_shell_does() {
+        let other_words = ["crash", "start", "pause", "resume", "hold", "release", "fill", "free", "fail"];
+        for (name, text) in embedded::LESSONS {
+            let verbs = text.lines().filter_map(|line| line.split(' ').next());
+            assert_eq!(Vec::from_iter(verbs.filter(|verb| other_words.contains(verb))), [""; 0], "{name}");
+        }
+    }
 }

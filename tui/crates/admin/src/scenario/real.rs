@@ -247,6 +247,7 @@ impl Real {
                 (0..*count).for_each(|_| self.clients.submit(&api, String::new(), None));
             }
             Request::Read => self.clients.read(&api),
+            Request::Write(value) => self.clients.write(&api, *value),
             Request::Session(name) => self.clients.open_session(&api, name),
             Request::Call(name) => self.when_answered(|clients| clients.call(&api, name, Sequence::Next))?,
             Request::Again(name, seq) => {
@@ -318,7 +319,7 @@ impl Real {
                     flip_jobs(&data, usize::MAX).map(drop).map_err(|error| unexpected(format!("{node}: {error}")))
                 })
             }
-            NodeAction::Timeout => self.inject(all(Fault::ElectionTimeout(wire::ElectionTimeoutFault {}))),
+            NodeAction::Timeout => self.inject(all(Fault::ElectionTimeout(wire::ElectionTimeoutFault::default()))),
             NodeAction::Pause => self.inject(all(Fault::Pause(wire::PauseFault {}))),
             NodeAction::Resume => self.heal(nodes, |fault| matches!(fault, Fault::Pause(_))),
             NodeAction::Hold => {

@@ -20,7 +20,7 @@ const DEFAULT_FAULT_US: u64 = 60_000_000;
 const LEADER_WAIT_US: u64 = 30_000_000;
 
 /// The supported flags, and the supported options with a value. `--queue` is accepted, but ignored.
-const FLAGS: [&str; 7] = ["--hard", "--one-way", "--low", "--full", "--fail-fsync", "--yes", "--json"];
+const FLAGS: [&str; 8] = ["--no-pre-vote", "--hard", "--one-way", "--low", "--full", "--fail-fsync", "--yes", "--json"];
 const OPTIONS: [&str; 9] =
     ["--for", "--stall", "--offset", "--delay", "--jitter", "--loss", "--duplicate", "--node", "--queue"];
 
@@ -60,6 +60,7 @@ impl Simulated {
         let mut started = Vec::new();
         match (line.verb(), &nodes[..]) {
             ("kill", [_, ..]) => nodes.iter().try_for_each(|node| self.kill(*node))?,
+            ("timeout", [_, ..]) if has("--no-pre-vote") => self.cluster.campaign(&nodes)?,
             ("timeout", [_, ..]) => {
                 nodes.iter().try_for_each(|node| self.apply_node_action(NodeAction::Timeout, *node))?;
             }
@@ -105,7 +106,12 @@ impl Simulated {
                 started.push(TimedFault::LowDisk(node));
             }
             ("disk", &[node]) if let Some(write_us) = duration_us(line, "--stall")? => {
-                self.cluster.slow_disk(node, write_us);
+                // The longest stall outlasts its fault, whose end lets the writes go on.
+                if u128::from(write_us) == TTL_MAX.as_micros() {
+                    self.cluster.hold_disk(node);
+                } else {
+                    self.cluster.slow_disk(node, write_us);
+                }
                 started.push(TimedFault::Stall(node));
             }
             ("clock", &[node]) if let Some(offset_us) = duration_us(line, "--offset")? => {
@@ -116,7 +122,8 @@ impl Simulated {
             }
             (verb, _) => return unexpected(format!("these are not the arguments of `raftdeck {verb}`")),
         }
-        let until_us = self.cluster.now_us() + duration_us(line, "--for")?.unwrap_or(DEFAULT_FAULT_US);
+        let default_us = if self.is_lesson { u64::MAX } else { DEFAULT_FAULT_US };
+        let until_us = self.cluster.now_us().saturating_add(duration_us(line, "--for")?.unwrap_or(default_us));
         self.timed.extend(started.into_iter().map(|fault| (fault, until_us)));
         Ok(())
     }
