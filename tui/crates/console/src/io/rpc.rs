@@ -15,11 +15,12 @@ use raftdeck_admin::{
 };
 use raftdeck_cluster::world::fact::Slot;
 use raftdeck_shared::{
-    client::{Channel, admin},
+    client::{Channel, admin, describe, jobs},
     cluster::NodeEntry,
+    cluster_time,
     ids::NodeId,
     task,
-    wire::{ClusterClock, ProcessLogRequest},
+    wire::{ClusterClock, GetReply, GetRequest, ProcessLogRequest},
 };
 use raftdeck_text::cells::clean;
 use tokio::{sync::watch, task::AbortHandle, time::timeout};
@@ -169,6 +170,7 @@ impl Rpc {
                     Body::Register(command_id, register::call(&rpc.reader.target, &api, group, call).await)
                 });
             }
+            Effect::ReadJob { api, job } => self.spawn_reply(async move { Body::Job(rpc.read_job(&api, job).await) }),
             Effect::Bind { command_id, commands } => self.spawn_reply(self.runner.bind(command_id, commands)),
             Effect::Run { command_id, command } => self.spawn_reply(self.runner.run(command_id, *command)),
             Effect::Reconnect => self.sender.retry.notify_waiters(),
@@ -188,10 +190,9 @@ impl Rpc {
                 };
                 let query = request.query.clone();
                 let read = read.expect("feeds only request data that the list can read");
+                let answer = read(rpc.reader.with_snapshot(request.snapshot.clone()), *request);
                 let answer =
-                    timeout(3 * CALL_TIMEOUT, read(rpc.reader.with_snapshot(request.snapshot.clone()), *request))
-                        .await
-                        .unwrap_or_else(|_| Err("no answer".into()));
+                    cluster_time::timeout(3 * CALL_TIMEOUT, answer).await.unwrap_or_else(|| Err("no answer".into()));
                 Body::Table(list.name, kind, query, answer.map(Arc::new).map_err(|why| clean(why.message())))
             }),
             Effect::ReadLog { slot, id, api } => {
@@ -213,6 +214,14 @@ impl Rpc {
             Some(refusal) => Err(clean(refusal.message())),
             None => Ok(()),
         }
+    }
+
+    /// Reads a job as one node has applied it. That needs no quorum, and no time of the cluster.
+    async fn read_job(&self, api: &str, id: u64) -> Result<Box<GetReply>, String> {
+        let mut node = jobs(self.reader.channel(api)?);
+        let reply = timeout(CALL_TIMEOUT, node.get(GetRequest { id, local: true, ..GetRequest::default() })).await;
+        let reply = reply.map_err(|_| "no answer")?.map_err(|status| clean(&describe(&status)))?;
+        Ok(Box::new(reply.into_inner()))
     }
 
     /// Reads the end of a node's log. For a local node we prefer the file, which covers earlier runs and is readable

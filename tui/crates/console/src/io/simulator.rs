@@ -102,6 +102,7 @@ impl Converter {
             Update::Down(id, why) => {
                 node_fact(&id, NodeMsg::Retrying { at_run_ms: NEVER, why: clean(&why), cause: None })
             }
+            Update::Job(job) => Some(Fact::Job(job)),
             Update::Observed(o) => node_fact(&NodeId(o.node), NodeMsg::Observed(Arc::new(*o))),
             Update::Sent(message) => node_fact(&NodeId(message.from), NodeMsg::Sent(message)),
             Update::Keys(id, keys) => Some(Fact::Keys(*self.slots.get(&id)?, Some(Ok(keys)))),

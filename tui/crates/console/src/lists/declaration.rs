@@ -147,6 +147,8 @@ pub(crate) enum ListAction {
     Moment,
     /// Offers to run a problem's remedy command, or opens the error groups of its failed jobs.
     Remedy,
+    /// Opens the picture that follows the row's job.
+    PictureOfJob,
     /// Stops the row's command.
     Stop,
 }
@@ -164,6 +166,7 @@ impl ListAction {
             | ListAction::Node
             | ListAction::Moment
             | ListAction::Remedy
+            | ListAction::PictureOfJob
             | ListAction::Stop => None,
         }
     }

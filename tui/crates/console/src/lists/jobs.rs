@@ -73,6 +73,7 @@ pub(crate) const LIST: List = List {
             "only failed jobs: discarded, or cancelled by a failure; or all again",
             ListAction::FailedJobs,
         ),
+        bind(&["J"], "picture-of-job", "follow this job in the picture of the cluster", ListAction::PictureOfJob),
         bind(&["m"], "similar", "only jobs with the state and handler of this one", ListAction::JobsOfRow),
         bind(
             &["D"],

@@ -9,6 +9,7 @@ use raftdeck_admin::{
     keys::{self, rows::key_row as row},
 };
 use raftdeck_shared::{
+    cluster_time,
     operations::roles::READERS,
     wire::{FindKeysRequest, KeyRow, KeysSummary},
 };
@@ -103,7 +104,8 @@ async fn read_details(reader: Reader, request: Request) -> Answer {
         .in_group(request.group());
     let keys = keys.without_waiting();
     let name = BASE64.decode(&request.query.from)?;
-    let key = tokio::time::timeout(CALL_TIMEOUT, keys.get(name)).await??.ok_or("the key is gone")?;
+    let key = cluster_time::timeout(CALL_TIMEOUT, Box::pin(keys.get(name))).await.ok_or("no answer")?;
+    let key = key?.ok_or("the key is gone")?;
     let whole_value = Some(key.value.clone()).filter(|value| value.len() <= 4096);
     let mut row = row(&KeyRow {
         whole_key: key.key,

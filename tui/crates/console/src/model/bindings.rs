@@ -34,6 +34,7 @@ pub(crate) enum Action {
     CloseTab,
     WriteRegister,
     ReadRegister,
+    StageJob,
     Mark,
     MarkAll,
     Back,
@@ -99,7 +100,7 @@ impl Action {
             Action::OnNodes(operation) => operation.verb(),
             Action::OnRows(action) => action.verb()?,
             Action::Form(spec) => spec.verb(),
-
+            Action::StageJob => "submit",
             Action::Heal => "heal",
             _ => return None,
         })
@@ -280,6 +281,14 @@ const TABLE: &[Binding] = &[
     .footer("write"),
     row(NODE, "read-x", &["a"], Action::ReadRegister, "in slow motion: ask the selected node for x, in both ways")
         .footer("read"),
+    row(
+        CLUSTER,
+        "run-job",
+        &["J"],
+        Action::StageJob,
+        "in slow motion: submit a long job that a node runs, and follow it",
+    )
+    .footer("job"),
     row(CLUSTER, "stage", &["v"], Action::SwitchLayout, "switch between the overview and the picture of the cluster")
         .footer("picture"),
     row(When::AwayFromPicture, "picture", &["v"], Action::Picture, "the picture of the cluster"),
@@ -388,7 +397,7 @@ const TABLE: &[Binding] = &[
         "timeout",
         &["c"],
         Action::OnNodes(nodes::TIMEOUT),
-        "let the election timeout of a node expire, so that it campaigns",
+        "start an election on the marked nodes at once, without a pre-vote",
     )
     .footer("start an election"),
     row(CLUSTER, "matrix", &["m"], Action::Matrix, "switch between the picture and the matrix of links"),

@@ -98,7 +98,12 @@ impl Model {
             Some(shown_caption) if self.keys_control_clock() && self.clock.mode == Mode::Running => {
                 shown_caption.caption.clone()
             }
-            _ => self.shown().caption(overview),
+            _ => self.shown().caption_with_job(overview, self.followed_job()),
         }
+    }
+
+    /// Returns the caption of the present, which decides where a step ends.
+    pub(crate) fn live_caption(&self, overview: &Overview) -> Caption {
+        self.live.caption_with_job(overview, self.chosen_job.or(self.live.following.job))
     }
 }

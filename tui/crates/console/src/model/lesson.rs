@@ -9,7 +9,12 @@
 use std::collections::BTreeSet;
 
 use raftdeck_cluster::world::fact::{Fact, Record};
-use raftdeck_scenario::{action::ActionKind, lesson::Lesson, part::LessonLine, statement::Statement};
+use raftdeck_scenario::{
+    action::ActionKind,
+    lesson::Lesson,
+    part::{JOB_VIEW, LessonLine},
+    statement::Statement,
+};
 use raftdeck_shared::ids::NodeId;
 
 use super::view::{Pane, View};
@@ -53,6 +58,8 @@ pub(crate) struct Page {
     pub(crate) text: Text,
     /// What to show with the page: the view, the pane to focus, and the nodes to highlight.
     pub(crate) layout: Option<(View, Option<Pane>, BTreeSet<NodeId>)>,
+    /// Whether the picture follows the newest job.
+    pub(crate) follows_job: bool,
     /// The moment that the page describes, or `None` for the present.
     pub(crate) at_ms: Option<u64>,
     /// The start and end times of the last commands before this page.
@@ -109,6 +116,8 @@ pub(crate) struct LessonState {
     pub(crate) guess: Option<char>,
     /// The [`Page::layout`] for the pages that are added next.
     layout: Option<(View, Option<Pane>, BTreeSet<NodeId>)>,
+    /// The same for [`Page::follows_job`].
+    follows_job: bool,
     /// When the commands since the last text began.
     pub(crate) commands_since_ms: Option<u64>,
     /// The [`Page::command_times`] for the pages that are added next.
@@ -138,6 +147,7 @@ impl LessonState {
             is_exit_armed: false,
             guess: None,
             layout: None,
+            follows_job: false,
             commands_since_ms: None,
             command_times: None,
             is_simulated: false,
@@ -273,6 +283,7 @@ impl LessonState {
         let text = match part {
             LessonLine::Title(_) | LessonLine::Simulated(_) | LessonLine::Step(_) => return,
             LessonLine::Look { view, pane, nodes } => {
+                self.follows_job = view == JOB_VIEW;
                 let view = View::ALL.into_iter().find(|known| known.name() == view).unwrap_or_default();
                 let pane = Pane::ALL.into_iter().find(|known| Some(known.title().to_lowercase()) == pane);
                 self.layout = Some((view, pane, nodes.into_iter().collect()));
@@ -301,6 +312,7 @@ impl LessonState {
             step: self.step,
             text,
             layout: self.layout.clone(),
+            follows_job: self.follows_job,
             at_ms,
             command_times: self.command_times,
             replays: false,

@@ -192,6 +192,17 @@ impl Browse {
     }
 }
 
+/// The reads of the job that the picture follows.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct JobPoll {
+    pub(crate) is_in_flight: bool,
+    /// The last request: its job, the applied index of the node that was asked, and its `run_ms`.
+    pub(crate) asked: Option<(u64, u64, u64)>,
+    /// The job and the applied index of the newest reply.
+    pub(crate) newest: (u64, u64),
+    pub(crate) error: Option<String>,
+}
+
 /// A running command.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Pending {
@@ -202,6 +213,8 @@ pub(crate) struct Pending {
     pub(crate) begun_run_ms: u64,
     /// True once we have told the operator that the command waits for the stopped clock.
     pub(crate) is_wait_explained: bool,
+    /// True for a submit whose job the picture will follow.
+    pub(crate) is_staged: bool,
     /// The form to reopen if the command is refused.
     pub(crate) form: Option<Form>,
 }
@@ -287,6 +300,9 @@ pub(crate) struct Model {
     /// True if the matrix of links is shown instead of the picture.
     pub(crate) shows_matrix: bool,
     pub(crate) opened_message: Option<SentMessage>,
+    /// The job that a lesson or a view of the past follows. In the present, the choice is a fact, so that it is recorded.
+    pub(crate) chosen_job: Option<u64>,
+    pub(crate) job_poll: JobPoll,
     /// The slot of the node under the cursor.
     pub(crate) cursor: usize,
     /// The cursor initially jumps to the first leader. This is set once it has done so, or once a key is pressed.

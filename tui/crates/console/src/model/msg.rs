@@ -19,7 +19,7 @@ use raftdeck_cluster::{
 };
 use raftdeck_shared::{
     ids::{GroupId, NodeId},
-    wire::{ClusterClock, JournalPage, SentMessage},
+    wire::{ClusterClock, GetReply, JournalPage, SentMessage},
 };
 
 use super::{
@@ -66,6 +66,8 @@ pub enum Body {
     Tally(Tally),
     /// A node has answered a write or a read of the key `x`.
     Register(CommandId, calls::Outcome),
+    /// The reply to `Effect::ReadJob`.
+    Job(Result<Box<GetReply>, String>),
     /// The commands of a confirmation have been bound to the cluster's current state.
     Bound(CommandId, Result<Vec<Command>, String>),
     /// A command has finished, with its final output or its error.
@@ -128,6 +130,11 @@ pub(crate) enum Effect {
         api: String,
         group: Option<GroupId>,
         call: calls::Request,
+    },
+    /// Read a job from the replica of the node at this address. Answered with [`Body::Job`].
+    ReadJob {
+        api: String,
+        job: u64,
     },
     /// Try the nodes that did not answer again, now.
     Reconnect,

@@ -4,12 +4,15 @@
 //! overview has a small version of it. In the *picture layout*, it is the main pane instead.
 
 use raftdeck_cluster::world::{
-    calls,
-    log::entries::EntryId,
     messages::traffic::{AnimationMode, Flight, is_eventful},
+    work::story::Story,
 };
 
-use super::{Model, Source, view::View};
+use super::{
+    Model, Source,
+    lesson::LessonState,
+    view::{Pane, View},
+};
 
 /// How long the cards take to slide to their new positions.
 pub(crate) const SLIDE_MS: u64 = 400;
@@ -27,11 +30,28 @@ impl Model {
         self.is_replay_shown || is_default != self.is_layout_switched
     }
 
-    /// Returns true if the picture should show the client. It makes way for the repair of a log.
+    /// Returns true if the picture should show the client. It makes way for a job, the repair of a log, and a joint
+    /// membership.
     pub(crate) fn has_client(&self) -> bool {
         let world = self.shown();
         let is_slow = world.is_slow_motion() || self.is_teaching();
-        self.is_picture_layout() && is_slow && world.calls.newest().is_some() && world.repair().is_none()
+        let makes_way = self.followed_job().is_some() || world.repair().is_some() || world.joint().is_some();
+        self.is_picture_layout() && is_slow && world.calls.newest().is_some() && !makes_way
+    }
+
+    /// Returns the job that the large picture follows.
+    pub(crate) fn followed_job(&self) -> Option<u64> {
+        self.chosen_job.or(self.shown().following.job).filter(|_| self.is_picture_layout())
+    }
+
+    pub(crate) fn story(&self) -> Option<Story<'_>> {
+        self.shown().story(self.followed_job()?)
+    }
+
+    /// Returns true while the reader reads a lesson's page about the logs.
+    pub(crate) fn is_lesson_about_logs(&self) -> bool {
+        let is_reading = |lesson: &LessonState| !lesson.is_exploring && !lesson.is_waiting() && !lesson.is_replaying();
+        self.focus == Pane::Logs && self.lesson.as_deref().is_some_and(is_reading)
     }
 
     /// Returns the messages to draw in the picture. The live overview leaves out routine heartbeats.
@@ -53,12 +73,6 @@ impl Model {
             return 1.0;
         }
         (self.shown().now.run_ms.saturating_sub(began_run_ms) as f32 / lasts_ms as f32).min(1.0)
-    }
-
-    /// Returns a word or two for a log entry, if its purpose is known: `job 7`, `no-op`, `x=3`.
-    pub(crate) fn entry_name(&self, entry: EntryId, cells: usize) -> Option<String> {
-        let entries = &self.shown().entries;
-        entries.value_of_x(entry).map(calls::assignment).or_else(|| entries.name(entry, cells))
     }
 
     /// Returns the message that the operator opened. It stays open only while time is stopped and it is in the picture.

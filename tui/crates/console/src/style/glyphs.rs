@@ -50,7 +50,7 @@ pub struct Glyphs {
     pub border: border::Set<'static>,
     /// Replace a frame's two upper corners when it shares that border with the frame above.
     pub joints: [&'static str; 2],
-    /// Marks a log entry that conflicts with the leader's log.
+    /// Marks a log entry that is lost.
     pub cross: &'static str,
     pub unequal: &'static str,
     /// A job that is not due yet, and one that will not run.
@@ -142,7 +142,7 @@ pub const ASCII: Glyphs = Glyphs {
     gauge: "=",
     joints: ["+", "+"],
     cross: "X",
-    unequal: "#",
+    unequal: "!",
     later: ".",
     dropped: "-",
     border: ASCII_BORDER,

@@ -82,8 +82,10 @@ pub enum Fill {
     Uncommitted,
     JustCommitted,
     Committed,
-    /// The leader will overwrite the entry, or has just done so.
-    Conflicting,
+    /// Not committed, and different from the leader's entry. It keeps its colour.
+    Differs,
+    /// A committed entry rules it out.
+    Lost,
 }
 
 /// Everything that determines how the console looks: the theme, the terminal's capabilities and the user's settings.
@@ -278,15 +280,20 @@ impl Skin {
         self.palette().map_or_else(|| self.style(Tone::Dim), |palette| Style::new().fg(color(palette.link)))
     }
 
+    /// Returns the grey style of an entry that is only housekeeping.
+    pub fn housekeeping(&self) -> Style {
+        self.style(Tone::Dim).patch(self.surface(Surface::Card))
+    }
+
     /// Returns the style of a log entry. The colour shows the term, and the fill shows whether the entry is committed.
     pub fn entry(&self, term: u64, fill: Fill) -> Style {
         let tone = Tone::Term(term);
         match (fill, self.palette()) {
-            (Fill::Conflicting, _) => {
+            (Fill::Lost, _) => {
                 self.style(Tone::Bad).patch(self.tint(Tone::Bad, 22)).add_modifier(Modifier::CROSSED_OUT)
             }
-            (Fill::Uncommitted, Some(_)) => self.style(tone).patch(self.tint(tone, 16)),
-            (Fill::Uncommitted, None) => Style::new().fg(self.text_colour(tone)),
+            (Fill::Uncommitted | Fill::Differs, Some(_)) => self.style(tone).patch(self.tint(tone, 16)),
+            (Fill::Uncommitted | Fill::Differs, None) => Style::new().fg(self.text_colour(tone)),
             (Fill::JustCommitted, _) => self.solid(tone),
             (Fill::Committed, Some(palette)) if self.colours < Colours::True => {
                 Style::new().fg(color(palette.bright)).bg(Color::Indexed(palette.indexed_fill(term)))
@@ -323,7 +330,7 @@ mod tests {
 
     #[test]
     fn each_term_and_each_fill_look_different_in_every_terminal() {
-        let fills = [Fill::Uncommitted, Fill::JustCommitted, Fill::Committed, Fill::Conflicting];
+        let fills = [Fill::Uncommitted, Fill::JustCommitted, Fill::Committed, Fill::Lost];
         for theme in Theme::ALL {
             for colours in [Colours::Basic, Colours::Indexed, Colours::True] {
                 let skin = Skin { colours, ..Skin::new(theme, UNICODE) };

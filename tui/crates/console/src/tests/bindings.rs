@@ -640,7 +640,7 @@ fn terms_with_two_digits_are_shown_in_full() {
     console.run_ms = 20_000;
     console.press(KeyCode::Tab);
     let screen = text(&console.model, 120, 40);
-    assert!(screen.contains(" 10 11 11 ") && screen.contains("term 11"), "{screen}");
+    assert!(screen.contains(" t10   t11 ") && screen.contains("term 11"), "{screen}");
     assert!(screen.contains("follower    11"), "{screen}");
 }
 

@@ -181,10 +181,10 @@ fn a_small_step_and_a_clicker_run_the_clock_and_stay_in_the_present() {
 fn the_help_has_every_key_of_the_footer_and_those_of_the_clock() {
     let mut console = slow_motion();
     let footer = console.draw(80, 24).lines().last().unwrap().to_owned();
-    assert!(footer.starts_with(" p stop time   ] step   K kill   x cut   s submit"), "{footer}");
+    assert!(footer.starts_with(" p stop time  ] step  K kill  x cut  J job  s submit"), "{footer}");
     console.keys("?");
     let help = console.draw(80, 24);
-    for label in ["p", "]", "K r", "x H", "s", "space", "- +", "i", "v", "c", ":"] {
+    for label in ["p", "]", "K r", "x H", "J", "s", "space", "- +", "i", "v", "c", ":"] {
         assert!(help.contains(&format!("│ {label}  ")), "{label}:\n{help}");
     }
     assert!(help.contains("without a majority"), "{help}");
@@ -379,11 +379,12 @@ fn the_values_of_x_come_from_the_nodes() {
         term: 7,
         purpose: EntryPurpose::Keys.into(),
         x: x.map(str::to_owned),
+        ..EntrySummary::default()
     };
     let entries = vec![write(1841, None), write(1842, Some("4\x1b1")), write(1843, Some("42"))];
     console.status(NodeStatus { entries, ..slow_status(2) });
     console.status(NodeStatus { x: Some("40".into()), ..slow_status(1) });
-    let name = |index| console.model.entry_name(EntryId { term: Term(7), index: Index(index) }, 7).unwrap();
+    let name = |index| console.model.live.entries.value(EntryId { term: Term(7), index: Index(index) }).unwrap();
     assert_eq!([name(1841), name(1843)], ["write", "x=42"]);
     assert!(!name(1842).contains('\x1b'));
     assert!(console.draw(80, 24).contains("x=40"));

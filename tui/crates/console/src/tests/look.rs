@@ -6,7 +6,10 @@ use crossterm::event::KeyCode;
 use raftdeck_cluster::world::{
     calls::{CallStep, Calls, Outcome, Request},
     fact::{Fact, NodeMsg, Slot},
-    log::{entries::EntryId, repair::previous_index, replication::conflicts},
+    log::{
+        entries::{EntryId, EntryState},
+        repair::previous_index,
+    },
 };
 use raftdeck_shared::{
     ids::{Index, NodeId},
@@ -15,7 +18,7 @@ use raftdeck_shared::{
 use ratatui::{
     buffer::Buffer,
     layout::{Margin, Rect},
-    style::Modifier,
+    style::{Modifier, Style},
 };
 
 use super::{
@@ -35,10 +38,10 @@ use crate::{
 };
 
 /// A small generator, so that a seed gives the same run everywhere.
-struct Dice(u64);
+pub(super) struct Dice(pub(super) u64);
 
 impl Dice {
-    fn roll(&mut self, range: RangeInclusive<u64>) -> u64 {
+    pub(super) fn roll(&mut self, range: RangeInclusive<u64>) -> u64 {
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         range.start() + (self.0 >> 33) % (range.end() - range.start() + 1)
     }
@@ -287,21 +290,29 @@ fn check_votes(model: &Model, drawn: &Drawn, screen: &Buffer, context: &str) -> 
 }
 
 fn looks_like(screen: &Buffer, entry: Rect, model: &Model, term: u64, fill: Fill) -> bool {
+    has_style(screen, entry, model, model.skin.entry(term, fill))
+}
+
+fn has_style(screen: &Buffer, entry: Rect, model: &Model, style: Style) -> bool {
     let mut expected = Buffer::empty(Rect::new(0, 0, 1, 1));
-    expected.set_style(expected.area, model.skin.entry(term, fill));
+    expected.set_style(expected.area, style);
     model.skin.finish(&mut expected);
     entry.positions().any(|cell| screen[cell].symbol() != " " && screen[cell].style() == expected[(0, 0)].style())
 }
 
 fn check_logs(model: &Model, drawn: &Drawn, screen: &Buffer, context: &str) {
     let world = model.shown();
-    let leader = world.leader().map(|slot| &world.nodes[slot.0]);
-    for (place, slot, EntryId { term, index }) in drawn.entries.iter().copied() {
+    let overview = world.overview();
+    for (place, slot, entry) in drawn.entries.iter().copied() {
+        let EntryId { term, index } = entry;
         let node = &world.nodes[slot.0];
         let status = node.last_status().unwrap();
         assert_eq!(status.tail.term_at(index), Some(term), "{} at {index}, {context}", node.name);
-        let fills: &[Fill] = if leader.is_some_and(|leader| conflicts(node, leader, index)) {
-            &[Fill::Conflicting]
+        let fills: &[Fill] = if matches!(world.entry_state(&overview, entry), Some(EntryState::Lost(_))) {
+            &[Fill::Lost]
+        } else if world.entries.is_housekeeping(entry) {
+            assert!(has_style(screen, place, model, model.skin.housekeeping()), "{} at {index}, {context}", node.name);
+            continue;
         } else if index.0 > status.commit {
             &[Fill::Uncommitted]
         } else {
@@ -362,7 +373,7 @@ fn entry_in_picture_layout(console: &mut TestConsole, run_ms: u64, slot: usize, 
     let is_meant = |(_, own, entry): &&(Rect, Slot, EntryId)| (own.0, entry.index.0) == (slot, index);
     let (place, _, entry) = *console.model.last_frame.entries.iter().find(is_meant).expect(&screen);
     let cells = buffer(&console.model, 120, 40);
-    let mut fills = [Fill::Uncommitted, Fill::JustCommitted, Fill::Committed, Fill::Conflicting].into_iter();
+    let mut fills = [Fill::Uncommitted, Fill::JustCommitted, Fill::Committed, Fill::Lost].into_iter();
     (entry.term.0, fills.find(|fill| looks_like(&cells, place, &console.model, entry.term.0, *fill)).expect(&screen))
 }
 
@@ -390,11 +401,11 @@ fn a_commit_lights_up_for_600_ms() {
 fn a_conflict_stays_for_800_ms_after_it_is_overwritten() {
     let mut console = split();
     console.keys("v");
-    assert_eq!(entry_in_picture_layout(&mut console, 12_000, 3, 1840), (6, Fill::Conflicting));
+    assert_eq!(entry_in_picture_layout(&mut console, 12_000, 3, 1840), (6, Fill::Lost));
     let discarded = What::Discarded(wire::EntriesDiscarded { from: 1840 });
     console.observe(seen(1, 4, UNIX_MS + 12_000, 7, discarded));
     console.status(wire::NodeStatus { at_ms: UNIX_MS + 12_001, commit: 1838, log_tail: log(1841, 7), ..status(4) });
-    assert_eq!(entry_in_picture_layout(&mut console, 12_750, 3, 1840), (6, Fill::Conflicting));
+    assert_eq!(entry_in_picture_layout(&mut console, 12_750, 3, 1840), (6, Fill::Lost));
     assert_eq!(entry_in_picture_layout(&mut console, 12_800, 3, 1840), (7, Fill::Uncommitted));
 }
 
@@ -406,7 +417,7 @@ fn without_colours_or_unicode_the_stage_still_shows_terms_conflicts_and_sides() 
     console.model.skin.glyphs = ASCII;
     let screen = text(&console.model, 80, 24);
     assert!(screen.is_ascii(), "{screen}");
-    for words in ["MAJORITY", "MINORITY", "T1 no-op", "T2 no-op", "X job", "== LEADER", "\\", "/"] {
+    for words in ["MAJORITY", "MINORITY", "t1 no-op", "t2 no-op", "X t1 job", "== LEADER", "\\", "/"] {
         assert!(screen.contains(words), "{words}:\n{screen}");
     }
     assert!(buffer(&console.model, 80, 24).content.iter().any(|cell| cell.modifier.contains(Modifier::CROSSED_OUT)));

@@ -335,9 +335,8 @@ async fn check_pointers_of_lessons(count: usize) {
             let (Text::Say(said) | Text::Ask(said, _) | Text::Answer(_, said, _) | Text::Try(said)) = &page.text;
             let mut wanted = Vec::from_iter(pointers(said).into_iter().map(str::to_owned));
             if model.view == View::Cluster {
-                wanted.extend(
-                    ["Cluster", if model.focus == Pane::Events { "Events" } else { "Logs" }].map(str::to_owned),
-                );
+                wanted.push(if model.focus == Pane::Events { "Events" } else { "Logs" }.to_owned());
+                wanted.extend((!model.is_lesson_about_logs()).then(|| "Cluster".to_owned()));
                 wanted.extend(model.shown().nodes.iter().map(|node| node.name.clone()));
             }
             wanted.retain(|word| !view.contains(word));

@@ -3,7 +3,7 @@
 use raftdeck_cluster::{history::simulation::Stop, world::fact::Slot};
 use raftdeck_text::tone::Tone;
 
-use super::{clock, commands, copy, groups, leaving, navigation, picture, playback, register, rows, targets};
+use super::{clock, commands, copy, groups, job, leaving, navigation, picture, playback, register, rows, targets};
 use crate::{
     lists,
     model::{
@@ -89,6 +89,7 @@ fn perform(model: &mut Model, action: Action) -> Result<Vec<Effect>, String> {
         Action::Heal => return commands::confirm_or_start_words(model, &["heal"]),
         Action::ShowTab => return commands::terminal_tab(model, false),
         Action::CloseTab => return commands::terminal_tab(model, true),
+        Action::StageJob => return job::stage(model),
         Action::WriteRegister => return register::write(model),
         Action::ReadRegister => return register::read(model),
         // A demo submits a sample job without a form. In the picture, the form is prefilled with the selected node.

@@ -46,7 +46,7 @@ pub(crate) fn toggle(model: &mut Model) {
 
 /// Runs the clock to the next caption, but for at most `limit_ms`.
 pub(crate) fn step(model: &mut Model, limit_ms: u64) {
-    let caption = model.live.caption(&model.live.overview());
+    let caption = model.live_caption(&model.live.overview());
     // After a key that was pressed while time stood, the caption's messages have yet to leave.
     let sentence = if is_in_mid_flight(model, &caption) { caption.text } else { String::new() };
     take_over(model, Mode::Stepping { sentence, until_ms: model.live.cluster_ms() + limit_ms });
@@ -169,7 +169,7 @@ fn is_in_mid_flight(model: &Model, caption: &Caption) -> bool {
 /// Ends a step when the caption changes, and chooses which caption to show while time runs.
 fn track_caption(model: &mut Model) {
     let overview = model.live.overview();
-    let caption = model.live.caption(&overview);
+    let caption = model.live_caption(&overview);
     let text = &caption.text;
     let cluster_ms = model.live.cluster_ms();
     if let Mode::Stepping { sentence, until_ms } = &model.clock.mode

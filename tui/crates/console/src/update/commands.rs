@@ -23,7 +23,7 @@ use raftdeck_cluster::{
 use raftdeck_scenario::action::ActionKind;
 use raftdeck_text::{cells::clean, count, ms, shell_line, tone::Tone};
 
-use super::{feeds, rows, targets};
+use super::{feeds, job, rows, targets};
 use crate::{
     lists::{
         self,
@@ -199,6 +199,7 @@ pub(crate) fn start(model: &mut Model, commands: Vec<Command>, form: Option<&For
             verb: Some(command.verb),
             begun_run_ms: model.now.run_ms,
             is_wait_explained: false,
+            is_staged: job::is_staged(model, command.words()),
             form: form.cloned(),
         };
         let command_id = register(model, pending, shell_line(command.words()));
@@ -286,7 +287,7 @@ pub(crate) fn explain_stopped_clock(model: &mut Model) {
 /// Handles a finished command. If it failed promptly, its form reopens. Otherwise we keep the form until the operator
 /// opens it again.
 pub(crate) fn handle_done(model: &mut Model, command_id: CommandId, outcome: Result<String, String>) {
-    let Pending { title, is_private, verb, begun_run_ms, form, .. } =
+    let Pending { title, is_private, verb, begun_run_ms, is_staged, form, .. } =
         model.pending.remove(&command_id.0).unwrap_or_default();
     let is_submit = verb.is_some_and(|verb| verb.name == "submit");
     if is_submit {
@@ -308,6 +309,7 @@ pub(crate) fn handle_done(model: &mut Model, command_id: CommandId, outcome: Res
     let is_report = verb.is_some_and(|verb| verb.changes_cluster() && verb.shown == Shown::Page);
     match outcome {
         Ok(_) if is_shown => {}
+        Ok(_) if is_staged && model.view == View::Cluster => {}
         // The cluster view already shows an active fault, along with the key that heals it.
         Ok(_) if model.view == View::Cluster && verb.is_some_and(|verb| verb.name == lists::nodes::CUT.verb()) => {}
         Ok(_) if text.len() > MESSAGE_BYTES_MAX || is_report => {

@@ -103,6 +103,7 @@ pub(crate) fn show_page(model: &mut Model, index: usize) {
     let at_ms = page.at_ms;
     let replays = page.replays;
     let layout = page.layout.clone();
+    let follows_job = page.follows_job;
     if let Some((view, pane, nodes)) = layout {
         model.view = view;
         model.is_layout_switched = false;
@@ -111,6 +112,7 @@ pub(crate) fn show_page(model: &mut Model, index: usize) {
         model.cursor = first.unwrap_or(model.cursor);
     }
     show_moment(model, at_ms);
+    model.chosen_job = if follows_job { model.shown().entries.newest_job() } else { None };
     set_clock_mode(model, Mode::Stopped);
     if replays {
         replay(model);

@@ -9,6 +9,7 @@ pub(crate) mod dialog;
 pub(crate) mod feeds;
 pub(crate) mod fuzzy;
 pub(crate) mod groups;
+pub(crate) mod job;
 pub(crate) mod leaving;
 pub(crate) mod lesson;
 pub(crate) mod members;
@@ -70,6 +71,7 @@ pub(crate) fn update(model: &mut Model, msg: Msg) -> Vec<Effect> {
         rows::update_cursors(model);
         effects.extend(clock::sync_nodes(model));
         effects.extend(feeds::request(model));
+        effects.extend(job::request(model));
     }
     if leaving::is_over(model) {
         effects.push(Effect::Quit);
@@ -142,7 +144,8 @@ fn dispatch(model: &mut Model, msg: Msg) -> Vec<Effect> {
                 output.progress = clean(&text);
             }
         }
-        Body::Submit(command_id, step) => model.add_fact(Fact::Submit(command_id.0, step)),
+        Body::Submit(command_id, step) => job::handle_submit_step(model, command_id, step),
+        Body::Job(reply) => job::handle_reply(model, reply),
         Body::Tally(tally) => model.tally = Some(tally),
         Body::Register(command_id, outcome) => register::handle_outcome(model, command_id, outcome),
         Body::Bound(command_id, bound) => commands::handle_lookup(model, command_id, bound),

@@ -224,7 +224,7 @@ pub(crate) fn back(model: &mut Model) {
         (_, Some(list)) => model.unmark() | std::mem::take(&mut model.zoom) | rows::rewind(model, list),
         (View::Cluster, _) => {
             let was_scrolled = model.events_pane_end.take().is_some() | model.logs_pane_end.take().is_some();
-            model.unmark() | std::mem::take(&mut model.zoom) | was_scrolled
+            (model.unmark() | std::mem::take(&mut model.zoom) | was_scrolled) || super::job::leave(model)
         }
         (View::Log, _) => model.browse.log.selected_line.take().is_some(),
         _ => false,

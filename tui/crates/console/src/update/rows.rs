@@ -203,6 +203,9 @@ pub(crate) fn run_action(model: &mut Model, list: &'static List, action: ListAct
             playback::seek(model, end.run_ms.saturating_sub(end.unix_ms.saturating_sub(at_ms)));
             navigation::open_view(model, View::Cluster);
         }
+        ListAction::PictureOfJob => {
+            super::job::follow(model, row.ok_or_else(no_row)?.id.parse().map_err(|_| no_row())?)?;
+        }
         ListAction::Remedy => return follow_remedy(model),
         ListAction::Stop => {
             let stop = |row: &Row| commands::stop(model, CommandId(row.id.parse().map_err(|_| no_row())?));

@@ -13,7 +13,8 @@ use crate::{
 };
 
 /// These keys come first when the operator controls the cluster's clock.
-const FIRST_WITH_CLOCK: [&str; 8] = ["pause", "event-on", "kill", "restart", "cut", "submit", "write-x", "read-x"];
+const FIRST_WITH_CLOCK: [&str; 9] =
+    ["pause", "event-on", "kill", "restart", "cut", "run-job", "submit", "write-x", "read-x"];
 
 pub(super) struct MainKey {
     /// The name of the key's binding. Empty for a lesson's own keys.
@@ -118,6 +119,7 @@ fn has_effect(model: &Model, action: Action, context: KeyContext) -> bool {
         Action::Event(Direction::Forward) | Action::Slower | Action::Faster | Action::NextMessage => has_clock(model),
         Action::OnNodes(operation) if operation == TIMEOUT => model.is_picture_layout(),
         Action::WriteRegister | Action::ReadRegister => model.live.has_clock(),
+        Action::StageJob => model.live.is_slow_motion(),
         Action::Back | Action::Copy => context.view == View::Page,
         _ => true,
     }

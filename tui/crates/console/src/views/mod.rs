@@ -20,7 +20,7 @@ mod lesson;
 mod links;
 mod list;
 mod log_file;
-mod logs;
+pub(crate) mod logs;
 mod main_keys;
 mod node_state;
 mod overview;

@@ -49,6 +49,10 @@ pub(super) fn role(model: &Model, overview: &Overview, slot: Slot) -> (String, T
         (Conn::Live, Some(_)) if model.shown().removed(node) => ("removed", Tone::Dim),
         (Conn::Live, Some(status)) if is_frozen(status) => ("FROZEN", Tone::Bad),
         (Conn::Live, Some(_)) if !model.shown().has_replica(node) => ("no replica", Tone::Dim),
+        // An audience knows a new member as a learner, also while its log is still empty.
+        (Conn::Live, Some(status)) if model.is_picture_layout() && is_learner(model, overview, status) => {
+            ("learner", Tone::Warn)
+        }
         (Conn::Live, Some(status)) if group.lacking_standing(status.id()).is_some() => {
             (group.role_of(status), Tone::Warn)
         }
@@ -74,6 +78,23 @@ pub(super) fn role(model: &Model, overview: &Overview, slot: Slot) -> (String, T
         }
     };
     (text.to_owned(), tone)
+}
+
+/// Returns true until the node has the entry that gives it a vote.
+fn is_learner(model: &Model, overview: &Overview, status: &Status) -> bool {
+    let is_learner_for = |log: &Status| {
+        log.membership
+            .as_ref()
+            .is_some_and(|members| members.learners.iter().any(|learner| learner.node == status.node))
+    };
+    let leader = overview.leader.and_then(|slot| model.shown().node(slot)?.last_status());
+    let is_new =
+        !overview.network.voters.outgoing.is_empty() && !overview.network.voters.outgoing.contains(&status.id());
+    if overview.network.voters.contains(status.id()) {
+        is_new && is_learner_for(status)
+    } else {
+        leader.is_some_and(|log| is_learner_for(log))
+    }
 }
 
 /// Returns the time left on a node's election timer, and the full timeout. Returns `None` if no timer is running.

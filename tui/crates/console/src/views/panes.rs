@@ -56,6 +56,8 @@ impl Panes<'_> {
             && self.model.lesson.is_none()
             && !world.calls.is_about_x()
             && world.repair().is_none()
+            && world.joint().is_none()
+            && self.model.followed_job().is_none()
     }
 
     /// Returns the note for the picture's title. The picture layout has no problems pane, so the note names the faults,
@@ -76,7 +78,9 @@ impl Panes<'_> {
         let mut down = world.slots().filter(|(_, node)| world.is_down(overview, node));
         let restart =
             down.find_map(|(slot, _)| problems::restart_advice(model, slot)).filter(|_| model.lesson.is_none());
-        if let Some(change) = nodes::change_of_members(model, overview) {
+        if world.joint().is_some() && overview.leader.is_some() {
+            (Tone::Dim, "joint membership".into())
+        } else if let Some(change) = nodes::change_of_members(model, overview) {
             (Tone::Warn, change)
         } else if !faults.is_empty() && is_only_partition {
             (Tone::Plain, problems::fault_advice(model, may_heal).unwrap_or_default())

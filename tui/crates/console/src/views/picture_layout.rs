@@ -1,15 +1,15 @@
 //! Lays out the cluster view for demonstrations. From top to bottom, it has a large picture of the cluster, the nodes'
 //! Raft logs, and the events if they fit.
 //!
-//! The layout depends only on the size of the screen and of the cluster, so faults do not move the panes. Only the client
-//! and the repair of a log need rows of their own.
+//! The layout depends only on the size of the screen and of the cluster, so faults do not move the panes. Only the client,
+//! a job and the repair of a log need rows of their own.
 
 use ratatui::layout::Rect;
 
 use super::{
     logs,
     panes::{Panes, SpareRows},
-    picture::{CLIENT_ROWS, CLIENT_ROWS_TALL, Picture},
+    picture::{CLIENT_ROWS, CLIENT_ROWS_TALL, JOB_ROWS, JOB_ROWS_TALL, Picture},
     widgets::canvas::Canvas,
 };
 use crate::model::view::Pane;
@@ -17,6 +17,9 @@ use crate::model::view::Pane;
 /// The picture's height, including its upper border and caption, for four card sizes: small cards, three-row cards in
 /// three tiers, large cards, and the largest cards.
 const PICTURE_ROWS: [usize; 4] = [9, 13, 22, 34];
+
+/// With fewer rows, a lesson about the logs has only those.
+const CARDS_ABOVE_LOGS_ROWS_MIN: usize = 22;
 
 const EVENT_ROWS: usize = 9;
 
@@ -26,13 +29,19 @@ pub(super) fn draw(panes: Panes<'_>, mut canvas: Canvas<'_>) {
     if model.focus == Pane::Groups && model.lesson.is_some() {
         return panes.draw(Pane::Groups, canvas);
     }
+    if model.is_lesson_about_logs() && canvas.height() < CARDS_ABOVE_LOGS_ROWS_MIN {
+        return panes.draw(Pane::Logs, canvas);
+    }
     let replicas = world.nodes.iter().filter(|node| world.has_replica(node) && !world.has_left(node)).count();
     // The rows that the logs pane needs besides the logs: its upper border, and perhaps a line that tracks a job.
     let around_logs = 1 + usize::from(panes.has_job_line());
-    let client_rows =
-        if model.has_client() { [CLIENT_ROWS, CLIENT_ROWS, CLIENT_ROWS_TALL, CLIENT_ROWS_TALL] } else { [0; 4] };
-    let picture_rows: [usize; 4] = std::array::from_fn(|size| PICTURE_ROWS[size] + client_rows[size]);
-    let repair_rows = if world.repair().is_some() { logs::repair::ROWS } else { 0 };
+    let [small, tall] = match (model.followed_job(), model.has_client()) {
+        (Some(_), _) => [JOB_ROWS, JOB_ROWS_TALL],
+        (None, true) => [CLIENT_ROWS, CLIENT_ROWS_TALL],
+        (None, false) => [0; 2],
+    };
+    let picture_rows: [usize; 4] = std::array::from_fn(|size| PICTURE_ROWS[size] + [small, small, tall, tall][size]);
+    let repair_rows = if world.repair().is_some_and(|repair| !repair.is_snapshot()) { logs::repair::ROWS } else { 0 };
     // Hand out rows in order of priority. `grow` takes what is available, and `grow_fully` takes all or nothing.
     let [mut picture, mut logs, mut events] = [0; 3];
     let mut spare = SpareRows(canvas.height().saturating_sub(1));

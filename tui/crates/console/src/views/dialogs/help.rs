@@ -95,7 +95,10 @@ fn legend(model: &Model) -> Vec<(String, &'static str)> {
                 [glyphs.gauge, glyphs.committed, glyphs.uncommitted].join(" "),
                 "older log entries; a committed one; one not committed yet",
             ),
-            ([glyphs.cross, glyphs.missing].join(" "), "an entry that the leader will overwrite; a missing one"),
+            (
+                [glyphs.unequal, glyphs.cross, glyphs.missing].join(" "),
+                "an entry that differs from the leader's; a lost one; a missing one",
+            ),
             ("colour".into(), "the term; each election begins a new one"),
             stale,
             ("failed".into(), "attempts that have failed; their jobs may be retried"),
@@ -103,7 +106,7 @@ fn legend(model: &Model) -> Vec<(String, &'static str)> {
         Tab::View(View::Cluster) | Tab::Picture => vec![
             ("colour".into(), "the term of an entry or a message; each election begins a new one"),
             ("filled".into(), "the node knows that this entry is committed"),
-            (format!("{} red", glyphs.cross), "the leader will overwrite this entry"),
+            (format!("{} red", glyphs.unequal), "the leader has another entry there; a committed one rules it out"),
             ("match".into(), "the leader knows that the logs agree up to this index"),
             ("next".into(), "the index of the entry that the leader sends next"),
             stale,

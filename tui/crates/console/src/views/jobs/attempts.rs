@@ -1,5 +1,6 @@
 //! Draws the attempts of a job from its history: a timeline to scale, and a table.
 
+use raftdeck_cluster::world::work::attempts::{self, Outcome};
 use raftdeck_shared::wire::Job;
 use raftdeck_text::{cells::width, format_span_ms, tone::Tone};
 
@@ -28,26 +29,22 @@ pub(super) struct Attempt<'a> {
 
 /// Returns the attempts that the job's history still has, oldest first.
 pub(super) fn of_job(job: &Job, now_ms: u64) -> Vec<Attempt<'_>> {
-    let claims = job.history.iter().enumerate().filter(|(_, event)| event.what == "claimed");
     let mut all = Vec::new();
-    for (index, claim) in claims {
-        let mut later = job.history[index + 1..].iter().filter(|event| event.what != "cancel_requested");
-        let end = later.next();
-        let is_last_chance = later.next().is_some_and(|event| event.what == "discarded");
-        let tone = match end.map(|end| &*end.what) {
+    for attempts::Attempt { number, worker, start_ms, end, .. } in attempts::of_history(job) {
+        let tone = match end {
             None => Tone::Focus,
-            Some("completed") => Tone::Good,
-            Some(_) if is_last_chance => Tone::Bad,
-            Some("failed" | "timed_out" | "lease_expired") => Tone::Warn,
-            Some(_) => Tone::Dim,
+            Some(end) if end.outcome == Outcome::Completed => Tone::Good,
+            Some(end) if end.was_last => Tone::Bad,
+            Some(end) if end.outcome == Outcome::Withdrawn => Tone::Dim,
+            Some(_) => Tone::Warn,
         };
-        let outcome = match end {
+        let outcome = match end.and_then(|end| end.event) {
             None => "running".to_owned(),
-            Some(end) if end.note.is_empty() => end.what.replace('_', " "),
-            Some(end) => end.note.clone(),
+            Some(event) if event.note.is_empty() => event.what.replace('_', " "),
+            Some(event) => event.note.clone(),
         };
-        let end_ms = end.map_or(now_ms, |end| end.at_ms).max(claim.at_ms);
-        all.push(Attempt { number: claim.attempt, worker: &claim.note, start_ms: claim.at_ms, end_ms, tone, outcome });
+        let end_ms = end.map_or(now_ms, |end| end.at_ms).max(start_ms);
+        all.push(Attempt { number, worker, start_ms, end_ms, tone, outcome });
     }
     all
 }

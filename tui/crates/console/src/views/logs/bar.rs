@@ -2,7 +2,7 @@
 //! each square is one recent entry.
 
 use raftdeck_cluster::world::{
-    log::replication::{difference, keeps_up, log_ends, reference},
+    log::replication::{Difference, difference, keeps_up, log_ends, reference},
     node::Node,
     overview::Overview,
 };
@@ -29,7 +29,7 @@ pub(crate) fn spans(model: &Model, overview: &Overview, node: &Node, cells: usiz
     let world = model.shown();
     let skin = &model.skin;
     let status = node.last_status()?;
-    let conflicting = difference(world, overview, node)?.conflicting;
+    let Difference { conflicting, is_lost, .. } = difference(world, overview, node)?;
     let (own_last, commit) = log_ends(world, overview, node)?;
     let first = world.first_index().0;
     let mut last = world.last_index().0;
@@ -68,7 +68,7 @@ pub(crate) fn spans(model: &Model, overview: &Overview, node: &Node, cells: usiz
         let is_new_term = cell == 0 || term_at(index_at(cell - 1)) != term;
         match term {
             _ if conflict_cells.contains(&cell) || (first_conflict..=status.last).contains(&index) => {
-                log_cell::square(skin, 0, Fill::Conflicting)
+                log_cell::square(skin, 0, if is_lost { Fill::Lost } else { Fill::Differs })
             }
             _ if index > last => Span::raw(" "),
             _ if index > own_last => Span::styled(skin.glyphs.missing, missing),

@@ -1,15 +1,17 @@
 //! Draws the logs pane: one row for each node's Raft log, aligned by index. Each row ends with the node's commit index,
 //! and with the match and next indexes that the leader keeps for it.
 //!
-//! An entry's colour shows its term, and the entry is filled once its node knows that it is committed. An entry that
-//! the leader will overwrite is red and struck through. An entry that no status has shown is a question mark, and
-//! entries replaced by a snapshot form one block. If there are fewer rows than nodes, identical logs share a row.
+//! Each cell has the term of its entry and then its value, and is filled once its node knows that it is committed. An
+//! entry that no status has shown is a question mark, and entries replaced by a snapshot form one block. If there are
+//! fewer rows than nodes, identical logs share a row.
 //!
 //! At normal speed, the large picture shows [`runs`] instead of entries.
 
 pub(super) mod bar;
-pub(super) mod columns;
-pub(super) mod fields;
+pub(crate) mod cells;
+mod fields;
+mod notes;
+mod old_term;
 pub(super) mod repair;
 mod runs;
 
@@ -20,10 +22,11 @@ use raftdeck_cluster::{
         log::{
             entries::EntryId,
             followed::Phrase,
-            replication::{conflicts, keeps_up, reference},
+            replication::{keeps_up, reference},
         },
         node::Node,
         overview::Overview,
+        work::story::Story,
     },
 };
 use raftdeck_shared::{
@@ -33,7 +36,10 @@ use raftdeck_shared::{
 use raftdeck_text::{cells::width, tone::Tone};
 use ratatui::layout::{Margin, Rect};
 
-use self::{columns::Column, fields::Field, runs::Folded};
+use self::{
+    fields::{Column, Field},
+    runs::Folded,
+};
 use super::{
     in_group, is_highlighted, node_state,
     overview::nodes::visible_nodes,
@@ -46,12 +52,11 @@ use crate::{
     model::{Hit, Model, view::Pane},
     style::{
         text::fit,
-        theme::{Fill, Surface, Theme},
+        theme::{Fill, Surface},
     },
 };
 
-/// How long a newly committed entry is highlighted, in cluster time, and how long an overwritten entry stays visible.
-const COMMIT_HIGHLIGHT_MS: u64 = 600;
+/// How long an overwritten entry stays visible.
 const OVERWRITTEN_MS: u64 = 800;
 
 /// The width of the longest role, plus a leading space.
@@ -60,7 +65,7 @@ const ROLE_CELLS: usize = 14;
 /// Minimum width for showing each node's role.
 const WIDTH_WITH_ROLES: usize = 76;
 
-/// Minimum width for long titles, such as "match index" instead of "match".
+/// Minimum width for the match index in the large picture, and for long titles, such as "match index" instead of "match".
 const WIDE_LAYOUT_MIN: usize = 110;
 
 /// One row of the pane: a node's log, and all nodes that share the row (`nodes_in_row` includes `node` itself).
@@ -79,14 +84,16 @@ struct Logs<'a> {
     model: &'a Model,
     overview: &'a Overview,
     leader: Option<&'a Node>,
+    story: Option<Story<'a>>,
     rows: Vec<LogLine<'a>>,
     /// The screen column at which the entries begin.
     indent: usize,
     /// Empty if the logs are `folded`.
     fields: Vec<Field>,
     folded: Option<Folded<'a>>,
-    /// The titles of the commit index, the match index and the next index, each as wide as its column.
-    number_titles: [String; 3],
+    /// The titles of the commit index, the match index and the next index, each as wide as its column. The last
+    /// ones may be left out.
+    number_titles: Vec<String>,
 }
 
 /// Draws the pane. If `has_job_line` is set, the last row describes a job's progress. Otherwise that text goes in the
@@ -106,19 +113,25 @@ pub(super) fn draw(model: &Model, overview: &Overview, has_job_line: bool, mut p
     let logs = Logs::new(model, overview, max_rows - usize::from(has_index_row), canvas.width());
 
     if has_index_row {
-        logs.draw_terms(width(&title), &mut canvas);
+        logs.draw_upper_border(&mut canvas);
         canvas.text_at(2, 1, Tone::Dim, "index");
     }
     logs.draw_indexes(usize::from(has_index_row), width(&title), &mut canvas);
     let first_row = 1 + usize::from(has_index_row);
     let rows_left = max_rows + 1 - first_row;
+    let trap = old_term::find(model, overview);
     // The two logs of a repair come first, inside its marks.
     let repair = world.repair().filter(|repair| {
         let first_two = logs.rows.iter().take(2).map(|row| row.node.id);
-        first_two.eq([repair.leader(), repair.follower()].map(Some)) && rows_left >= logs.rows.len() + repair::ROWS
+        first_two.eq([repair.leader(), repair.follower()].map(Some))
+            && rows_left >= logs.rows.len() + repair::ROWS
+            && !repair.is_snapshot()
+            && trap.is_none()
     });
     let (marked_logs, marked_rows) = if repair.is_some() { (2, 2 + repair::ROWS) } else { (0, 0) };
     let is_spaced = rows_left >= marked_rows + 2 * (logs.rows.len() - marked_logs);
+    let has_top_margin = repair.is_none() && rows_left > 2 * logs.rows.len();
+    let first_row = first_row + usize::from(has_top_margin);
     let marks = Rect { y: canvas.area.y + first_row as u16, height: marked_rows as u16, ..canvas.area };
     canvas.region(marks).fill(skin.surface(Surface::Bar));
     for (index, row) in logs.rows.iter().enumerate() {
@@ -141,6 +154,14 @@ pub(super) fn draw(model: &Model, overview: &Overview, has_job_line: bool, mut p
     if let Some(repair) = repair {
         repair::draw(model, repair, &logs.fields, logs.indent, canvas.region(marks));
     }
+    if let Some(trap) = trap.filter(|_| has_top_margin) {
+        let holders = logs.rows.iter().take_while(|row| trap.is_on(row.node)).count();
+        let area = Rect { y: marks.y - 1, height: 2 * holders as u16 + 1, ..canvas.area };
+        trap.draw(&logs.fields, logs.indent, canvas.region(area));
+    }
+    if let Some(story) = &logs.story {
+        notes::draw_tokens(story, &logs.fields, logs.indent, &mut canvas);
+    }
     if let Some(folded) = &logs.folded {
         let mut runs = logs.at_entries(&mut canvas);
         folded.draw_titles(has_index_row, runs.below(0));
@@ -160,7 +181,7 @@ fn sentence(model: &Model, overview: &Overview, has_job_line: bool) -> Vec<Phras
     if let Some(held) = model.logs_pane_end {
         return vec![(Tone::You, format!("up to {held}, newest {} (G)", world.last_index()))];
     }
-    if model.lesson.is_some() || world.calls.is_about_x() {
+    if model.lesson.is_some() || world.calls.is_about_x() || model.followed_job().is_some() {
         return Vec::new();
     }
     // At normal speed, the jobs of other clients come and go too fast.
@@ -175,18 +196,26 @@ impl<'a> Logs<'a> {
         let label_cells = if cells >= WIDTH_WITH_ROLES { name_cells + ROLE_CELLS } else { (name_cells + 2).max(9) };
         let indent = 2 + label_cells + 1;
         let digits = world.last_index().0.saturating_add(1).to_string().len();
-        let titles = if cells >= WIDE_LAYOUT_MIN {
-            [" commit", "  match index", "  next index"]
-        } else {
-            ["commit", "match", "next"]
+        let is_wide = cells >= WIDE_LAYOUT_MIN;
+        let has_runs = Folded::is_wanted(model);
+        let titles: &[&str] = match (has_runs, is_wide) {
+            (true, true) => &[" commit", "  match index", "  next index"],
+            _ if has_runs || !model.is_picture_layout() => &["commit", "match", "next"],
+            // The entries need the room, unless a repair is about the next index.
+            (_, true) if world.repair().is_some() => &[" commit", "  match", "  next index"],
+            (_, true) => &[" commit", "  match"],
+            (_, false) if world.repair().is_some() && !model.is_lesson_about_logs() => &["commit", "match", "next"],
+            (_, false) => &["commit"],
         };
-        let number_titles = titles.map(|title| format!(" {title:>digits$}"));
+        let number_titles = Vec::from_iter(titles.iter().map(|title| format!(" {title:>digits$}")));
         let entry_cells = cells.saturating_sub(indent + number_titles.concat().len());
-        let folded = Folded::new(model, overview, entry_cells);
+        let folded = has_runs.then(|| Folded::new(model, overview, entry_cells));
+        let story = model.story();
         let nodes = Vec::from_iter(rows.iter().map(|row| row.node));
-        let fields = if folded.is_some() { Vec::new() } else { fields::choose(model, overview, &nodes, entry_cells) };
+        let fields =
+            if has_runs { Vec::new() } else { fields::choose(model, overview, story.as_ref(), &nodes, entry_cells) };
         let leader = overview.leader.and_then(|slot| world.node(slot));
-        Logs { model, overview, leader, rows, indent, fields, folded, number_titles }
+        Logs { model, overview, leader, story, rows, indent, fields, folded, number_titles }
     }
 
     /// Returns the part of a canvas in which the entries are.
@@ -195,8 +224,8 @@ impl<'a> Logs<'a> {
         canvas.region(Rect { x: canvas.area.x + self.indent as u16, width, ..canvas.area })
     }
 
-    /// Names each term in the upper border, above its first entry in the leader's log.
-    fn draw_terms(&self, title_cells: usize, canvas: &mut Canvas<'_>) {
+    /// Says who keeps the match indexes, and names each change of members.
+    fn draw_upper_border(&self, canvas: &mut Canvas<'_>) {
         let skin = &self.model.skin;
         let mut free_until = canvas.width().saturating_sub(1);
         if let Some(leader) = self.leader
@@ -207,19 +236,8 @@ impl<'a> Logs<'a> {
             free_until -= note.width();
             canvas.overlay_right(1, 0, note.into());
         }
-        let Some(newest) = reference(self.model.shown(), self.overview) else { return };
-        let term_of = |field: &Field| newest.log.term_at(field.column.index());
-        // Place the newest terms first, since they matter most. Older labels are dropped if they do not fit.
-        for run in self.fields.chunk_by(|a, b| term_of(a) == term_of(b)).rev() {
-            let Some(term) = term_of(&run[0]) else { continue };
-            let start = self.indent + run[0].start - 1;
-            let labels = [format!(" term {} ", term.0), format!(" {term} ")];
-            if let Some(label) =
-                labels.iter().find(|label| start > title_cells + 2 && start + label.len() <= free_until)
-            {
-                canvas.text_at(start, 0, Tone::Term(term.0), label);
-                free_until = start + 1;
-            }
+        if let Some(newest) = reference(self.model.shown(), self.overview) {
+            notes::draw_changes(self.model.shown(), newest, &self.fields, (self.indent, free_until), canvas);
         }
     }
 
@@ -234,8 +252,8 @@ impl<'a> Logs<'a> {
         // Work from right to left, skipping any index that would overlap the one after it.
         let mut free_until = numbers_start + 1;
         for field in self.fields.iter().rev() {
-            let Column::Entry(index) = field.column else { continue };
-            let label = format!(" {index} ");
+            let Some(label) = field.column.label() else { continue };
+            let label = format!(" {label} ");
             let start = (self.indent + field.start + field.cells / 2).saturating_sub(label.len() / 2);
             if start + label.len() <= free_until {
                 canvas.text_at(start, row, Tone::Dim, &label);
@@ -263,13 +281,16 @@ impl<'a> Logs<'a> {
             let style = if skin.is_painted() { skin.surface(Surface::Title) } else { skin.solid(Tone::Dim) };
             canvas.overlay(self.indent, 0, Span::styled(centred(text, cells), style).into());
         }
+        let fate = self.fate(row.node, status, canvas.width());
         for field in &self.fields[compacted..] {
             let area = Rect {
                 x: canvas.area.x + (self.indent + field.start) as u16,
                 width: field.cells as u16,
                 ..canvas.area
             };
-            self.draw_entry(row, status, *field, canvas.region(area));
+            let has_note =
+                fate.as_ref().is_some_and(|(start, _)| *start == self.indent + field.start + field.cells + 1);
+            self.draw_entry(row, status, (*field, has_note), canvas.region(area));
         }
 
         let progress_of = |node: &&Node| {
@@ -282,7 +303,29 @@ impl<'a> Logs<'a> {
         // The same goes for the commit index, except in the overview, where it would flicker under load.
         let has_same_commit = |node: &&Node| node.last_status().is_some_and(|other| other.commit == status.commit);
         let shows_commit = !self.model.is_picture_layout() || row.nodes_in_row.iter().all(has_same_commit);
-        self.draw_numbers(row, shows_commit.then_some(status.commit), progress, canvas);
+        self.draw_numbers(row, shows_commit.then_some(status.commit), progress, canvas.below(0));
+        if let Some((start, note)) = fate {
+            canvas.overlay(start, 0, note);
+        }
+    }
+
+    /// In a lesson about logs, returns a note on a log's last entry that differs or is lost, and the column where it fits.
+    fn fate(&self, node: &Node, status: &Status, cells: usize) -> Option<(usize, Line<'static>)> {
+        let skin = &self.model.skin;
+        let field = fields::field_of(&self.fields, status.last).filter(|_| self.model.is_lesson_about_logs())?;
+        let entry = node.entry_at(Index(status.last))?;
+        let (tone, mark, words) = match cells::fill(self.model.shown(), self.overview, node, entry) {
+            Fill::Lost => (Tone::Bad, skin.glyphs.down, ["lost to a committed entry", "lost"]),
+            Fill::Differs => (Tone::Warn, skin.glyphs.unequal, ["not lost yet", "not lost"]),
+            Fill::Uncommitted | Fill::JustCommitted | Fill::Committed => return None,
+        };
+        let start = self.indent + field.start + field.cells + 1;
+        // The commit index is narrower than its title.
+        let numbers = self.number_titles[1..].concat().len() + status.commit.to_string().len() + 2;
+        let room = cells.checked_sub(start + numbers)?;
+        let text = words.map(|words| format!("{mark} {words}")).into_iter().find(|text| width(text) <= room)?;
+        // The padding covers the dots of the entries that this log lacks.
+        Some((start, skin.span(tone, fit(&text, room, false)).into()))
     }
 
     /// Draws the commit index, and the match index and the next index in `progress`.
@@ -304,8 +347,9 @@ impl<'a> Logs<'a> {
 
         // The leader's status may lag behind its messages, so the next index of a repair comes from those.
         let repair = model.shown().repair().filter(|repair| Some(repair.follower()) == row.node.id);
-        if let Some((before, after)) = repair.and_then(|repair| repair::step_back(model, repair)) {
-            let cells = self.number_titles[2].len();
+        if let Some((before, after)) = repair.and_then(|repair| repair::step_back(model, repair))
+            && let Some(cells) = self.number_titles.get(2).map(String::len)
+        {
             let arrow = skin.glyphs.leads_to;
             let texts =
                 [format!("{before} {arrow} {after}"), format!("{before}{arrow}{after}"), format!("{arrow}{after}")];
@@ -314,7 +358,8 @@ impl<'a> Logs<'a> {
         }
     }
 
-    fn draw_entry(&self, row: &LogLine<'_>, status: &Status, field: Field, mut canvas: Canvas<'_>) {
+    /// Draws one cell. It needs no mark of its own if it `has_note` beside it.
+    fn draw_entry(&self, row: &LogLine<'_>, status: &Status, (field, has_note): (Field, bool), mut canvas: Canvas<'_>) {
         let model = self.model;
         let skin = &self.model.skin;
         let node = row.node;
@@ -330,35 +375,16 @@ impl<'a> Logs<'a> {
             let mark = if index.0 > status.last { skin.glyphs.missing } else { "?" };
             return canvas.overlay(0, 0, Span::styled(centred(mark, field.cells), skin.faint()).into());
         };
-        let is_just_committed = node
-            .last_commit
-            .is_some_and(|(before, at)| index.0 > before && model.shown().age_ms(at.unix_ms) < COMMIT_HIGHLIGHT_MS);
-        let fill = if overwritten.is_some() || self.leader.is_some_and(|leader| conflicts(node, leader, index)) {
-            Fill::Conflicting
-        } else if index.0 > status.commit {
-            Fill::Uncommitted
-        } else if is_just_committed {
-            Fill::JustCommitted
-        } else {
-            Fill::Committed
-        };
         let entry = EntryId { term, index };
+        let fill = cells::fill(model.shown(), self.overview, node, entry);
         let cell = match field.column {
-            Column::Fold(_) if fill == Fill::Conflicting => skin.span(Tone::Bad, skin.glyphs.fold).into(),
+            Column::Fold(_) if fill == Fill::Lost => skin.span(Tone::Bad, skin.glyphs.fold).into(),
             Column::Fold(_) => skin.span(Tone::Term(term.0), skin.glyphs.fold).into(),
-            Column::Entry(_) => {
+            Column::Entries { .. } => {
                 canvas.drawn.entries.push((canvas.area, row.slot, entry));
-                let mut name = if field.has_name { model.entry_name(entry, field.cells) } else { None };
-                // Without colours, label the first entry of each term with the term.
-                let is_first = field.start == 0 || node.log.term_at(Index(index.0.saturating_sub(1))) != Some(term);
-                if let Some(name) = &mut name
-                    && skin.theme == Theme::Mono
-                    && is_first
-                {
-                    let both = format!("{term} {name}");
-                    *name = if both.len() <= field.cells { both } else { term.to_string() };
-                }
-                log_cell::boxed(skin, term.0, fill, name.as_deref(), field.cells)
+                let content = cells::content(model.shown(), self.story.as_ref(), entry);
+                let fill = if has_note && fill == Fill::Differs { Fill::Uncommitted } else { fill };
+                log_cell::entry(skin, term.0, fill, &content, field.cells)
             }
         };
         canvas.overlay(0, 0, cell);
@@ -404,7 +430,9 @@ fn rows<'a>(model: &'a Model, overview: &Overview, max_rows: usize) -> Vec<LogLi
     let mut all = Vec::from_iter(all.map(|(slot, node)| LogLine { slot, node, nodes_in_row: vec![node] }));
     let partition_order: Vec<NodeId> = world.partition_layout.sides.concat();
     all.sort_by_key(|row| partition_order.iter().position(|id| Some(*id) == row.node.id));
-    if let Some(repair) = world.repair().filter(|_| model.is_picture_layout()) {
+    if let Some(trap) = old_term::find(model, overview) {
+        all.sort_by_key(|row| !trap.is_on(row.node));
+    } else if let Some(repair) = world.repair().filter(|_| model.is_picture_layout()) {
         all.sort_by_key(|row| [repair.leader(), repair.follower()].map(|id| Some(id) != row.node.id));
     }
     if all.len() <= max_rows {

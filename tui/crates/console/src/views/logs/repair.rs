@@ -1,12 +1,12 @@
 //! Marks the repair of a log in the logs pane. One frame joins the two entries that are compared, and an arrow shows the
 //! next index stepping back.
 
-use raftdeck_cluster::world::log::repair::Repair;
+use raftdeck_cluster::world::{log::repair::Repair, node::Node};
 use raftdeck_shared::ids::Index;
 use raftdeck_text::tone::Tone;
 use ratatui::layout::Rect;
 
-use super::{columns::Column, fields::Field};
+use super::fields::{self, Field};
 use crate::{
     model::Model,
     views::widgets::canvas::{Canvas, Span},
@@ -14,6 +14,9 @@ use crate::{
 
 /// The rows that the marks add to those of the two logs.
 pub(in crate::views) const ROWS: usize = 4;
+
+/// The width of ` term 2 `, which the frame needs.
+pub(super) const CELLS_MIN: usize = 8;
 
 /// The rows of the leader's and the follower's log among the marks.
 pub(super) const LOG_ROWS: [usize; 2] = [1, 3];
@@ -29,6 +32,9 @@ pub(super) fn step_back(model: &Model, repair: &Repair) -> Option<(u64, u64)> {
 
 /// Returns the entries that must stay in view.
 pub(super) fn pinned(model: &Model, repair: &Repair) -> Vec<Index> {
+    if repair.is_snapshot() {
+        return Vec::new();
+    }
     let ends = step_back(model, repair).into_iter().flat_map(<[u64; 2]>::from);
     let last = model.shown().last_index().0;
     ends.chain([repair.previous()]).filter(|index| (1..=last).contains(index)).map(Index).collect()
@@ -38,7 +44,7 @@ pub(super) fn pinned(model: &Model, repair: &Repair) -> Vec<Index> {
 pub(super) fn draw(model: &Model, repair: &Repair, fields: &[Field], indent: usize, mut canvas: Canvas<'_>) {
     let skin = &model.skin;
     let glyphs = &skin.glyphs;
-    let field_of = |index: u64| fields.iter().find(|field| field.column == Column::Entry(Index(index)));
+    let field_of = |index: u64| fields::field_of(fields, index);
     let middle = |field: &Field| indent + field.start + field.cells / 2;
     let warn = skin.shade(Tone::Warn, 100);
 
@@ -63,6 +69,12 @@ pub(super) fn draw(model: &Model, repair: &Repair, fields: &[Field], indent: usi
         canvas.overlay(from, 4, Span::styled(glyphs.bar, warn).into());
     }
 
+    // An entry in a snapshot has no cell to frame.
+    let is_compacted =
+        |id| model.shown().by_id(id).and_then(Node::last_status).is_some_and(|status| repair.previous() < status.first);
+    if is_compacted(repair.leader()) || is_compacted(repair.follower()) {
+        return;
+    }
     let Some(field) = field_of(repair.previous()) else { return };
     let x = canvas.area.x + (indent + field.start - 1) as u16;
     let mut frame = canvas.region(Rect { x, width: field.cells as u16 + 2, height: 5, ..canvas.area });

@@ -37,20 +37,21 @@ pub(super) struct Folded<'a> {
 }
 
 impl<'a> Folded<'a> {
-    /// Returns `None` if the entries should be shown one by one.
-    pub(super) fn new(model: &'a Model, overview: &Overview, cells: usize) -> Option<Folded<'a>> {
+    /// Returns false if the entries should be shown one by one.
+    pub(super) fn is_wanted(model: &Model) -> bool {
+        let is_slow = model.shown().is_slow_motion() || model.is_teaching();
+        model.is_picture_layout() && !is_slow && model.logs_pane_end.is_none()
+    }
+
+    pub(super) fn new(model: &'a Model, overview: &Overview, cells: usize) -> Folded<'a> {
         let world = model.shown();
-        if !model.is_picture_layout() || world.is_slow_motion() || model.is_teaching() || model.logs_pane_end.is_some()
-        {
-            return None;
-        }
         let now_ms = world.now.run_ms;
         let is_fresh = |(at_ms, _): &&(u64, Runs)| model.is_live() && (*at_ms..at_ms + SAMPLE_MS).contains(&now_ms);
         let last = model.last_frame.runs.as_ref().filter(is_fresh).cloned();
         let (counted_run_ms, runs) = last.unwrap_or_else(|| (now_ms, world.runs(overview)));
         let older_cells = if runs.divide > 1 { cells / 3 } else { 0 };
         let newer_cells = cells.saturating_sub(older_cells + 3 + OPEN_CELLS + 1);
-        Some(Folded { model, counted_run_ms, runs, older_cells, newer_cells })
+        Folded { model, counted_run_ms, runs, older_cells, newer_cells }
     }
 
     fn newer_start(&self) -> usize {
@@ -127,7 +128,7 @@ impl<'a> Folded<'a> {
         let newest = self.runs.terms.last.unwrap_or(counts.last_term).0;
         let start = self.newer_start();
         let mut run = |start: usize, cells: usize, term: u64, fill: Fill, text: &str| {
-            canvas.overlay(start, 0, log_cell::boxed(skin, term, fill, Some(text), cells));
+            canvas.overlay(start, 0, log_cell::run(skin, term, fill, text, cells));
         };
         let counted = |count: u64, cells: usize| {
             if entries(count).len() <= cells { entries(count) } else { with_commas(count) }
@@ -140,14 +141,15 @@ impl<'a> Folded<'a> {
             run(0, self.older_cells, older, Fill::Committed, &text);
         }
         // A log that has stopped at the divide has room for what else it holds.
-        let stuck_cells = if counts.newer > 0 { OPEN_CELLS } else { self.newer_cells.min(14) };
+        let stuck_cells = if counts.newer > 0 { OPEN_CELLS } else { self.newer_cells.clamp(1, 14) };
         let open_start = if counts.newer > 0 || counts.conflicting == 0 { start + self.newer_cells + 1 } else { start };
         if counts.newer > 0 {
             let term = newest.min(counts.last_term.0);
             run(start, self.newer_cells, term, Fill::Committed, &counted(counts.newer, self.newer_cells));
         }
         if counts.conflicting > 0 {
-            run(open_start, stuck_cells, 0, Fill::Conflicting, &counted(counts.conflicting, stuck_cells));
+            let fill = if counts.is_lost { Fill::Lost } else { Fill::Differs };
+            run(open_start, stuck_cells, counts.last_term.0, fill, &counted(counts.conflicting, stuck_cells - 1));
         } else if counts.uncommitted > 0 {
             run(open_start, OPEN_CELLS, counts.last_term.0, Fill::Uncommitted, &format!("+{}", counts.uncommitted));
         }

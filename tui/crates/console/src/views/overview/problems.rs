@@ -175,7 +175,7 @@ fn partition(model: &Model, overview: &Overview, finding: &Finding) -> Option<(S
     let nodes = Vec::from_iter(minority.iter().filter_map(|id| world.by_id(*id)));
     let names = Vec::from_iter(nodes.iter().map(|node| &*node.name)).join(" ");
     let differences = nodes.iter().filter_map(|node| difference(world, overview, node));
-    let overwritten_note = match differences.map(|difference| difference.conflicting).max() {
+    let overwritten_note = match differences.filter(|own| own.is_lost).map(|own| own.conflicting).max() {
         None | Some(0) => String::new(),
         Some(1) => "; 1 entry will be overwritten".to_owned(),
         Some(entries) => format!("; {entries} entries will be overwritten"),

@@ -1,8 +1,8 @@
 //! Draws a *card*, the box that represents a node in the picture of the cluster. It has the node's name and role on a
 //! coloured bar, with its term, its activity and its election timer below.
 //!
-//! A large card also shows one value in large digits. Once the key `x` (the *register*) has been written in slow
-//! motion, that is its value. Otherwise it is the term. Themes without backgrounds draw a frame
+//! A large card also shows one value in large digits. That is the token of the job that the picture follows, or else
+//! the value of the key `x` (the *register*) once it has been written, or else the term. Themes without backgrounds draw a frame
 //! around the card instead of colouring it.
 
 use raftdeck_cluster::{
@@ -12,20 +12,22 @@ use raftdeck_cluster::{
     world::{
         calls::{self, Request},
         fact::Slot,
+        joint::Joint,
         log::{
             entries::{EntryId, EntryState},
-            replication::difference,
+            replication::{Difference, difference},
             runs::Counts,
         },
         node::Node,
         overview::Overview,
+        work::story::Story,
     },
 };
 use raftdeck_look::font;
 use raftdeck_shared::{
     etcd::REGISTER_KEY,
     ids::{Index, NodeId},
-    wire::Role,
+    wire::{EntryPurpose, Role},
 };
 use raftdeck_text::{cells::width, tone::Tone};
 use ratatui::{
@@ -63,6 +65,8 @@ pub(super) struct Card<'a> {
     pub(super) overview: &'a Overview,
     pub(super) slot: Slot,
     pub(super) node: &'a Node,
+    pub(super) joint: Option<&'a Joint>,
+    pub(super) story: Option<&'a Story<'a>>,
 }
 
 impl Card<'_> {
@@ -83,7 +87,7 @@ impl Card<'_> {
         let cells = body.width();
         // The layout depends on the card's height. If the role did not fit in the title, it takes the second row.
         match body.height() {
-            LARGE_HEIGHT.. => self.draw_large(canvas),
+            LARGE_HEIGHT.. => return self.draw_large(canvas),
             _ if !has_role => {
                 body.overlay(0, 2, self.with_value(cells, |max_width| self.activity(max_width)));
                 // Without a frame, a long role may use the margins.
@@ -94,10 +98,14 @@ impl Card<'_> {
             }
             3.. => {
                 let term = self.term_beside_note(cells);
-                let note = self.note(cells.saturating_sub(term.width() + 1));
+                let last = body.height() - 1;
+                let note = self.note(cells.saturating_sub(term.width() + 1), last > 2);
                 body.overlay(0, 1, term.into());
                 body.overlay_right(0, 1, note);
-                body.overlay(0, 2, self.with_value(cells, |max_width| self.activity(max_width)));
+                if let Some(groups) = self.groups().filter(|_| last > 2) {
+                    body.overlay(0, 2, self.labelled("votes in ", groups, cells));
+                }
+                body.overlay(0, last, self.with_value(cells, |max_width| self.activity(max_width)));
             }
             _ => {
                 let mut line = Line::from(vec![self.short_term(), Span::raw(" ")]);
@@ -110,6 +118,9 @@ impl Card<'_> {
                 );
                 body.overlay(0, 1, line);
             }
+        }
+        if let Some(last) = canvas.height().checked_sub(1).filter(|last| *last > 0) {
+            self.draw_job_row(canvas.row(last));
         }
     }
 
@@ -179,9 +190,12 @@ impl Card<'_> {
         let cells = canvas.width() - 4;
         let scale = if foot >= 7 { 2 } else { 1 };
         let (label, number, tone) = self.large_value();
+        let groups = self.groups();
         // Use the largest digits that leave enough room for the text beside them.
         let digits = (1..=scale).rev().filter_map(|scale| font::large(&number, scale));
-        let digits = digits.filter(|_| skin.glyphs.has_blocks).find(|rows| width(&rows[0]) + TEXT_CELLS_MIN < cells);
+        let digits = digits
+            .filter(|_| skin.glyphs.has_blocks && groups.is_none())
+            .find(|rows| width(&rows[0]) + TEXT_CELLS_MIN < cells);
         let digit_cells = digits.as_ref().map_or(0, |rows| width(&rows[0]) + 1);
         let top = (foot - 1) / 2;
 
@@ -193,7 +207,7 @@ impl Card<'_> {
                 canvas.overlay_right(2, first + row, Span::styled(line.clone(), skin.shade(tone, 100)).into());
             }
             // The digits already show the term, so use the first line for the commit index.
-            if !self.model.shown().has_x() {
+            if !self.model.shown().has_x() && self.token().is_none() {
                 lines[0] = self.commit();
             }
             // Put the digits' label to their left, preferably in the middle row.
@@ -201,13 +215,21 @@ impl Card<'_> {
             if let Some(row) = [1, 0, 2].into_iter().find(has_room) {
                 canvas.overlay_right(2 + digit_cells, top + row, skin.span(tone, label).into());
             }
-        } else if let Some(value) = self.value() {
+        } else if let Some(value) =
+            self.short_token(text_cells.saturating_sub(lines[0].width() + 1)).or_else(|| self.value())
+        {
             canvas.overlay_right(2, top, value.into());
+        }
+        if let Some(groups) = groups {
+            lines[2] = self.labelled("votes in ", groups, text_cells);
         }
         for (row, line) in lines.into_iter().enumerate() {
             canvas.overlay(2, top + row, line);
         }
 
+        if self.draw_job_row(canvas.row(foot)) {
+            return;
+        }
         let confirmations = self.confirmations(cells);
         if let Some(line) = confirmations.filter(|_| self.fault().is_none()) {
             canvas.row(foot).fill(skin.tint(Tone::Warn, 32));
@@ -219,11 +241,16 @@ impl Card<'_> {
             canvas
                 .region(Rect { x: canvas.area.x + 1, width: canvas.area.width - 2, ..canvas.area })
                 .overlay_centred(foot, skin.span(tone, text).into());
+        } else if let Some(jobs) = self.running_jobs() {
+            canvas.overlay_centred(foot, skin.span(Tone::Dim, format!(" runs {jobs} ")).into());
         }
     }
 
     /// Returns the label, the number and the tone of what a large card shows in large digits.
     fn large_value(&self) -> (String, String, Tone) {
+        if let Some((token, tone)) = self.token() {
+            return ("token".into(), token, tone);
+        }
         if self.model.shown().has_x() {
             let number = self
                 .node
@@ -241,6 +268,12 @@ impl Card<'_> {
     /// Returns the tone of the node's value, which is dim if another node has applied a newer one.
     fn value_tone(&self) -> Tone {
         if self.model.shown().has_newest_x(self.node) { Tone::You } else { Tone::Dim }
+    }
+
+    fn short_token(&self, cells: usize) -> Option<Span<'static>> {
+        let (token, tone) = self.token()?;
+        let text = [format!("token {token}"), format!("tok {token}")].into_iter().find(|text| text.len() <= cells)?;
+        Some(self.skin().span(tone, text))
     }
 
     /// Returns the value of `x` that the node has applied, if it reports one.
@@ -326,13 +359,18 @@ impl Card<'_> {
     }
 
     /// Returns the note beside the term on a small card.
-    fn note(&self, cells: usize) -> Line<'static> {
+    fn note(&self, cells: usize, names_groups: bool) -> Line<'static> {
         let fault =
             self.fault().filter(|text| width(text) <= cells).map(|text| self.skin().span(Tone::Bad, text).into());
         // The overview mentions a vote only during the election.
         let has_leader = self.node.live_status().is_some_and(|status| status.leader != 0);
         let vote = || self.vote(cells).filter(|_| self.model.is_picture_layout() || !has_leader);
-        self.votes(cells).or(fault).or_else(vote).unwrap_or_default()
+        let dim = |text: String| (width(&text) <= cells).then(|| Line::from(self.skin().span(Tone::Dim, text)));
+        let token = || self.short_token(cells).map(Line::from);
+        let groups = || dim(self.groups().filter(|groups| *groups != "old and new" && !names_groups)?.to_owned());
+        // The jobs of a settled node matter more than its vote.
+        let jobs = || dim(self.running_jobs().filter(|_| has_leader)?);
+        self.votes(cells).or(fault).or_else(token).or_else(groups).or_else(jobs).or_else(vote).unwrap_or_default()
     }
 
     fn timer(&self, cells: usize) -> Line<'static> {
@@ -379,7 +417,7 @@ impl Card<'_> {
     fn confirmations(&self, cells: usize) -> Option<Line<'static>> {
         const LABEL: &str = "confirmed ";
         let world = self.model.shown();
-        let status = self.node.live_status().filter(|_| world.is_slow_motion())?;
+        let status = self.node.live_status().filter(|_| world.is_slow_motion() && self.joint.is_none())?;
         let of_entry = || {
             let entry = self.newest_entry().filter(|entry| entry.term.0 == status.term)?;
             let is_open = matches!(world.entry_state(self.overview, entry)?, EntryState::Stored(_));
@@ -429,8 +467,12 @@ impl Card<'_> {
         let world = self.model.shown();
         let status = self.node.live_status().filter(|_| world.is_slow_motion())?;
         let recent = (status.last.saturating_sub(RECENT_ENTRIES)..=status.last).rev().map(Index);
-        let mut entries = recent.filter_map(|index| Some(EntryId { term: self.node.log.term_at(index)?, index }));
-        entries.find(|entry| world.entries.noun(*entry).is_some())
+        let is_of_story = |entry| {
+            self.story.is_some()
+                && matches!(world.entries.purpose(entry), Some(EntryPurpose::Claim | EntryPurpose::Complete))
+        };
+        let mut entries = recent.filter_map(|index| self.node.entry_at(index));
+        entries.find(|entry| world.entries.noun(*entry).is_some() || is_of_story(*entry))
     }
 
     /// Returns the last row of a large card: a fault, a failed check, or what became of the node's newest entries. Only
@@ -448,17 +490,22 @@ impl Card<'_> {
             let why = if world.follower_term(repair).is_some() { "does not match" } else { "is missing" };
             return Some((Tone::Bad, format!("{} entry {} {why}", glyphs.down, repair.previous())));
         }
+        if self.joint.is_some_and(|joint| joint.leader == status.id()) {
+            return Some((Tone::Good, "needs both majorities".into()));
+        }
         let Some(entry) = self.newest_entry() else {
-            let doomed = difference(world, self.overview, self.node)?.conflicting;
-            let texts = [format!("{} cannot commit", entries(doomed)), format!("{doomed} cannot commit")];
-            return texts.into_iter().find(|text| doomed > 0 && width(text) <= cells).map(|text| (Tone::Bad, text));
+            let Difference { conflicting, is_lost, .. } = difference(world, self.overview, self.node)?;
+            let (tone, fate) = if is_lost { (Tone::Bad, "cannot commit") } else { (Tone::Warn, "not on the leader") };
+            let texts = [format!("{} {fate}", entries(conflicting)), format!("{conflicting} {fate}")];
+            return texts.into_iter().find(|text| conflicting > 0 && width(text) <= cells).map(|text| (tone, text));
         };
-        let name = self.model.entry_name(entry, cells / 2)?;
+        let name = world.entries.value(entry)?;
         let is_own = status.role() == Role::Leader && entry.term.0 == status.term;
         match world.entry_state(self.overview, entry)? {
-            EntryState::Superseded(_) => Some((Tone::Bad, format!("{name} cannot commit"))),
+            EntryState::Lost(_) => Some((Tone::Bad, format!("{name} cannot commit"))),
+            EntryState::Differs(_) => Some((Tone::Warn, format!("{} {name} not lost yet", glyphs.unequal))),
             EntryState::Committed(_) if is_own => Some((Tone::Good, format!("{} {name} committed", glyphs.good))),
-            EntryState::Committed(_) | EntryState::Stored(_) | EntryState::Overwritten => None,
+            EntryState::Committed(_) | EntryState::Stored(_) => None,
         }
     }
 }

@@ -128,6 +128,30 @@ impl Geometry {
         Some(Geometry { area: bounds, cards, reserved: vec![lanes], ..Geometry::default() })
     }
 
+    /// Places the leader at the top, and the others in a row below. The two areas beside the leader are reserved for the
+    /// old and the new voters.
+    pub(super) fn flanked(bounds: Rect, nodes: usize, leader: usize) -> Option<Geometry> {
+        let area = padded(bounds);
+        let others = (nodes as u16).checked_sub(1).filter(|others| *others > 0)?;
+        let (lower_height, link_rows) = match area.height {
+            16.. => (4, 4),
+            10.. => (3, 2),
+            _ => (2, 2),
+        };
+        let group_height = area.height.checked_sub(lower_height + link_rows).filter(|rows| *rows >= 4)?.min(8);
+        let lower_width = ((area.width + GAP) / others).checked_sub(GAP).filter(|cells| *cells >= 9)?.min(26);
+        let (leader_width, leader_height) =
+            if area.width >= 100 && group_height >= 6 { (28, group_height) } else { (18, 3) };
+        let group_width = (area.width.checked_sub(leader_width + 2 * GAP)? / 2).min(38);
+
+        let percent = |index: u16| if others > 1 { 100 * index / (others - 1) } else { 50 };
+        let lower = Vec::from_iter((0..others).map(|index| (percent(index), 100)));
+        let mut cards = arrange(area, &lower, Size::new(lower_width, lower_height))?;
+        cards.insert(leader, Rect::new(area.x + (area.width - leader_width) / 2, area.y, leader_width, leader_height));
+        let reserved = [area.x, area.right() - group_width].map(|x| Rect::new(x, area.y, group_width, group_height));
+        Some(Geometry { area: bounds, cards, reserved: reserved.into(), ..Geometry::default() })
+    }
+
     pub(super) fn obstacles(&self) -> impl Iterator<Item = &Rect> {
         self.cards.iter().chain(&self.tears).chain(&self.reserved)
     }

@@ -2,7 +2,7 @@
 //! stays there, in grey, while the reply takes the lower one.
 
 use raftdeck_cluster::world::{log::repair::Repair, messages::traffic::Flight};
-use raftdeck_shared::wire::SentMessage;
+use raftdeck_shared::wire::{MessageKind, SentMessage};
 use raftdeck_text::tone::Tone;
 use ratatui::{
     layout::{Position, Rect},
@@ -44,21 +44,27 @@ pub(super) fn add(picture: &Picture<'_>, wires: &mut Wires<'_>, canvas: &mut Can
         wires.line(&lane.cells(lane.area.left(), lane.area.right()), Stroke::Plain, |_| skin.faint());
     }
 
-    let request = format!(" {} {} ", request_text(repair), skin.glyphs.right);
+    let name = if repair.is_snapshot() { "InstallSnapshot" } else { "AppendEntries" };
+    let request = format!(" {} {} ", request_text(repair, has_name), skin.glyphs.right);
     let Some(reply) = repair.reply else {
-        return upper.add(repair.request, "AppendEntries", request, skin.solid(Tone::Plain), wires, canvas);
+        return upper.add(repair.request, name, request, skin.solid(Tone::Plain), wires, canvas);
     };
-    upper.add(repair.request, "AppendEntries, delivered", request, skin.solid(Tone::Dim), wires, canvas);
+    upper.add(repair.request, &format!("{name}, delivered"), request, skin.solid(Tone::Dim), wires, canvas);
     let (tone, words) = match (repair.rejection(), picture.model.shown().follower_term(repair)) {
         (Some(_), Some(term)) => (Tone::Warn, format!("rejected: my entry {} is term {}", repair.previous(), term.0)),
         (Some(_), None) => (Tone::Warn, format!("rejected: I have no entry {}", repair.previous())),
+        (None, _) if reply.kind() == MessageKind::SnapshotWanted => (Tone::Plain, "send me its data".to_owned()),
         (None, _) => (Tone::Good, format!("success: I have up to entry {}", reply.index)),
     };
     lower.add(reply, "reply", format!(" {} {words} ", skin.glyphs.left), skin.solid(tone), wires, canvas);
 }
 
-fn request_text(repair: &Repair) -> String {
+/// Returns the label of a request. `has_name` is false if there is no row above it for the message's name.
+fn request_text(repair: &Repair, has_name: bool) -> String {
     match repair.previous() {
+        index if repair.is_snapshot() && !has_name => format!("InstallSnapshot up to {index}"),
+        index if repair.request.has_content => format!("the state after entry {index}"),
+        index if repair.is_snapshot() => format!("offer: up to entry {index}"),
         0 => "no previous entry".to_owned(),
         index => format!("previous: entry {index}, term {}", repair.request.log_term),
     }
@@ -73,7 +79,7 @@ impl Lane<'_> {
     fn add(
         &self,
         message: SentMessage,
-        name: &'static str,
+        name: &str,
         text: String,
         style: Style,
         wires: &mut Wires<'_>,
@@ -99,7 +105,9 @@ impl Lane<'_> {
         }
         wires.write(label, text);
         if self.has_name {
-            wires.write(Rect::new(label.x, label.y - 1, width.min(name.len() as u16), 1), skin.span(Tone::Dim, name));
+            let cells = room.min(name.len() as u16);
+            let x = label.x.min(self.area.right() - MARGIN - cells);
+            wires.write(Rect::new(x, label.y - 1, cells, 1), skin.span(Tone::Dim, name.to_owned()));
         }
         canvas.drawn.flights.push(Flight { message, progress, is_lost: false });
         canvas.drawn.hits.push((label, Hit::Message(message)));

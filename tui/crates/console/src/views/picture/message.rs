@@ -1,9 +1,6 @@
 //! Describes a message in the picture: its label while in flight, and its details when opened.
 
-use raftdeck_cluster::world::{
-    log::{entries::EntryId, repair::previous_index},
-    messages::traffic::Flight,
-};
+use raftdeck_cluster::world::{log::repair::previous_index, messages::traffic::Flight};
 use raftdeck_shared::{
     describe::refusal,
     ids::{Index, NodeId},
@@ -18,7 +15,6 @@ use crate::{
     views::widgets::canvas::{Canvas, Line},
 };
 
-const NAME_CELLS: usize = 9;
 const DETAILS_CELLS_MAX: usize = 100;
 
 /// Returns the tone and text of a message's label. Requests are named as in the Raft paper.
@@ -42,6 +38,7 @@ pub(super) fn label(model: &Model, message: &SentMessage) -> (Tone, String) {
         (MessageKind::Heartbeat, _) => (Tone::Dim, "heartbeat"),
         (MessageKind::TimeoutNow, _) => (Tone::Warn, "TimeoutNow"),
         (MessageKind::Snapshot, _) => (Tone::Plain, "InstallSnapshot"),
+        (MessageKind::SnapshotWanted, _) => (Tone::Plain, "send it"),
         (MessageKind::HeartbeatReply, _) => (Tone::Plain, "still you"),
         (MessageKind::Unspecified, _) => (Tone::Dim, "message"),
     };
@@ -52,16 +49,19 @@ pub(super) fn label(model: &Model, message: &SentMessage) -> (Tone, String) {
 pub(super) fn name_above(message: &SentMessage) -> Option<&'static str> {
     match message.kind() {
         MessageKind::Append => Some("AppendEntries"),
-        MessageKind::AppendAccepted | MessageKind::AppendRejected | MessageKind::HeartbeatReply => Some("reply"),
+        MessageKind::AppendAccepted
+        | MessageKind::AppendRejected
+        | MessageKind::HeartbeatReply
+        | MessageKind::SnapshotWanted => Some("reply"),
         _ => None,
     }
 }
 
 /// Returns a short description of the last entry in an append message.
 fn entry_name(model: &Model, message: &SentMessage) -> Option<String> {
-    let index = Index(message.index);
-    let term = model.shown().by_id(NodeId(message.from))?.log.term_at(index).filter(|_| message.entries > 0)?;
-    model.entry_name(EntryId { term, index }, NAME_CELLS)
+    let world = model.shown();
+    let entry = world.by_id(NodeId(message.from))?.entry_at(Index(message.index)).filter(|_| message.entries > 0)?;
+    world.entries.value(entry)
 }
 
 /// Draws a popup at the bottom of the canvas that explains the message that the user has opened.
@@ -123,6 +123,7 @@ fn meaning(model: &Model, message: &SentMessage) -> String {
         MessageKind::HeartbeatReply => format!("Reply to a heartbeat: I hear you, and am in {term}."),
         MessageKind::TimeoutNow => "TimeoutNow: start an election at once, and take over.".into(),
         MessageKind::Snapshot => format!("InstallSnapshot: replace your state with mine as of entry {index}."),
+        MessageKind::SnapshotWanted => format!("Reply: send me the data of your snapshot as of entry {index}."),
         MessageKind::Unspecified => "A message of a newer release.".into(),
     }
 }

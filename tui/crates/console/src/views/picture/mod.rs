@@ -1,30 +1,38 @@
 //! Draws the picture of the cluster: a box (*card*) for each node, the messages between them, and a sentence below (the
 //! *caption*) that says what is happening. During a partition, a zigzag *tear* separates the sides. During the repair of
-//! a log, the leader faces the follower across two *lanes*. The client and its calls are above the cluster.
+//! a log, the leader faces the follower across two *lanes*. While the membership is joint, the old and the new
+//! voters flank the leader. Above the cluster is the client with its calls, or the job that the picture follows.
 //!
 //! The picture depends only on the cluster state being shown and its time, so the same code draws the present, the
 //! past, recordings and lessons. Every message in it was reported by its sender.
 
 mod card;
+mod card_notes;
 mod client;
 mod geometry;
+mod job;
+mod job_timeline;
 mod lanes;
 mod links;
+mod majorities;
 pub(super) mod message;
 mod routes;
 mod tear;
 mod wires;
 
 use raftdeck_cluster::world::{
-    World, events::caption::Caption, fact::Slot, log::repair::Repair, node::Node, overview::Overview,
-    partition_layout::Sides,
+    World, events::caption::Caption, fact::Slot, joint::Joint, log::repair::Repair, node::Node, overview::Overview,
+    partition_layout::Sides, work::story::Story,
 };
 use raftdeck_shared::ids::NodeId;
 use raftdeck_text::{cells::width, tone::Tone};
 use ratatui::layout::{Margin, Rect};
 
-pub(super) use self::client::{CLIENT_ROWS, CLIENT_ROWS_TALL};
 use self::{card::Card, client::Client, geometry::Geometry};
+pub(super) use self::{
+    client::{CLIENT_ROWS, CLIENT_ROWS_TALL},
+    job::{JOB_ROWS, JOB_ROWS_TALL},
+};
 use super::{
     in_group,
     widgets::{canvas::Canvas, phrase::sentence},
@@ -57,13 +65,23 @@ pub(super) struct Picture<'a> {
     geometry: Geometry,
     /// The repair that has lanes, with the cards of its leader and its follower.
     repair: Option<(&'a Repair, [usize; 2])>,
+    /// The joint membership whose two groups are in the areas that the geometry reserves.
+    joint: Option<Joint>,
     client: Option<Client>,
+    story: Option<Story<'a>>,
+    /// The pane of the cluster, with its borders. A client or a job has the rows above it.
+    pane: Rect,
     caption_area: Rect,
 }
 
 impl<'a> Picture<'a> {
     /// Lays out the picture. Returns `None` if the nodes do not fit in the pane.
     pub(super) fn new(model: &'a Model, overview: &'a Overview, pane: Rect) -> Option<Picture<'a>> {
+        let with_job =
+            model.followed_job().and_then(|_| Picture::below(None, model, overview, job::cluster_pane(pane)));
+        if with_job.is_some() {
+            return with_job;
+        }
         let client = model.has_client().then(|| Client::new(pane));
         let with_client = client.and_then(|client| Picture::below(Some(client), model, overview, client.cluster));
         with_client.or_else(|| Picture::below(None, model, overview, pane))
@@ -78,8 +96,28 @@ impl<'a> Picture<'a> {
         let bounds = Rect { height: inside.height.checked_sub(caption_rows + margin)?, ..inside };
         let caption_area = Rect { y: bounds.bottom(), height: caption_rows, ..inside };
         let (sides, geometry) = lay_out(&nodes, &world.partition_layout.sides, bounds)?;
-        let mut picture =
-            Picture { model, overview, nodes, sides, bounds, geometry, repair: None, client, caption_area };
+        let story = model.story();
+        let mut picture = Picture {
+            model,
+            overview,
+            nodes,
+            sides,
+            bounds,
+            geometry,
+            repair: None,
+            joint: None,
+            client,
+            story,
+            pane,
+            caption_area,
+        };
+        if let Some(joint) = world.joint().filter(|_| model.is_picture_layout() && picture.sides.is_empty())
+            && let Some(leader) = picture.card_of(joint.leader)
+            && let Some(flanked) = Geometry::flanked(bounds, picture.nodes.len(), leader)
+        {
+            picture.geometry = flanked;
+            picture.joint = Some(joint);
+        }
         if let Some(repair) = world.repair().filter(|_| model.is_picture_layout() && picture.sides.is_empty())
             && let [Some(leader), Some(follower)] = [repair.leader(), repair.follower()].map(|id| picture.card_of(id))
             && let Some(facing) =
@@ -101,12 +139,15 @@ impl<'a> Picture<'a> {
     pub(super) fn draw(&self, (tone, state): (Tone, String), mut canvas: Canvas<'_>) {
         let Picture { model, overview, .. } = *self;
         let title = in_group(model, "Cluster");
+        let has_pane_above = self.pane.y > canvas.area.y;
         if let Some(client) = &self.client {
             client.draw(model, canvas.below(0));
-            canvas.region(client.cluster).frame(&title, tone, &state);
-            canvas.region(client.cluster).join_to_frame_above();
-        } else {
-            canvas.frame(&title, tone, &state);
+        } else if has_pane_above {
+            job::draw(model, self.story.as_ref(), canvas.above(usize::from(self.pane.height) - 1));
+        }
+        canvas.region(self.pane).frame(&title, tone, &state);
+        if has_pane_above {
+            canvas.region(self.pane).join_to_frame_above();
         }
         let mut canvas = canvas.region(canvas.area.inner(Margin::new(1, 1)));
         let caption = model.caption(overview);
@@ -142,7 +183,11 @@ impl<'a> Picture<'a> {
         for (index, &(slot, node)) in self.nodes.iter().enumerate() {
             let target = self.geometry.cards[index];
             let area = before.as_ref().map_or(target, |before| interpolate(before.cards[index], target, progress));
-            Card { model, overview, slot, node }.draw(canvas.region(area));
+            let (joint, story) = (self.joint.as_ref(), self.story.as_ref());
+            Card { model, overview, slot, node, joint, story }.draw(canvas.region(area));
+        }
+        if let Some(joint) = &self.joint {
+            majorities::draw(model, joint, &self.geometry.reserved, &mut canvas);
         }
         self.draw_caption(&caption, canvas.region(self.caption_area));
     }
