@@ -34,6 +34,7 @@ mod groups;
 mod handlers;
 mod handover;
 mod http;
+mod job_stories;
 mod journal;
 mod json;
 mod key_client;

@@ -12,14 +12,15 @@ use raftdeck_shared::{
 use raftdeck_test_support::{
     admission,
     cluster::Cluster,
+    directory::TestDirectory,
     wait::{block_for, wanted},
 };
 use rustix::process::{Signal, kill_process};
 
 use super::terminal::{TIMEOUT, Terminal, console};
 
-struct Stage {
-    terminal: Terminal,
+pub(super) struct Stage {
+    pub(super) terminal: Terminal,
 }
 
 /// The nodes that have a role in the rows of their logs.
@@ -45,6 +46,16 @@ impl Stage {
         Some((Stage::stopped(terminal, nodes), cluster))
     }
 
+    /// Starts the slow demo, which keeps its data below `temporary`.
+    pub(super) fn demo(name: &str, nodes: usize, size: (u16, u16), temporary: &TestDirectory) -> Option<Stage> {
+        admission::alone();
+        let terminal = Terminal::open(name, size)?;
+        let environment = format!("XDG_CONFIG_HOME=/nowhere TMPDIR={}", temporary.path().display());
+        let program = env!("CARGO_BIN_EXE_raftdeck");
+        terminal.run(&format!("clear; {environment} {program} demo --slow --nodes {nodes}; echo ended $?"));
+        Some(Stage::stopped(terminal, nodes))
+    }
+
     /// Takes over a console that is starting, stops its clock, and steps through the first election.
     fn stopped(terminal: Terminal, nodes: usize) -> Stage {
         let stage = Stage { terminal };
@@ -52,25 +63,25 @@ impl Stage {
         stage.shows("p stop time");
         stage.terminal.keys(&["p", "+"]);
         stage.step_until("all followers, with the first entries committed", |screen| {
-            nodes_with(screen, "follower").len() == nodes - 1 && committed_on(screen, "members", 2) == nodes
+            nodes_with(screen, "follower").len() == nodes - 1 && committed_on(screen, "no-op", 2) == nodes
         });
         stage
     }
 
     /// An election may need several terms of ten seconds each.
     #[track_caller]
-    fn until(&self, what: &str, condition: impl Fn(&str) -> bool) -> String {
+    pub(super) fn until(&self, what: &str, condition: impl Fn(&str) -> bool) -> String {
         block_for(what, 3 * TIMEOUT, || wanted(self.terminal.screen(), |screen| condition(screen)))
     }
 
     #[track_caller]
-    fn shows(&self, text: &str) -> String {
+    pub(super) fn shows(&self, text: &str) -> String {
         self.until(text, |screen| screen.contains(text))
     }
 
     /// Steps the clock until the screen meets the condition, and returns the screen once the clock has stopped again.
     #[track_caller]
-    fn step_until(&self, what: &str, condition: impl Fn(&str) -> bool) -> String {
+    pub(super) fn step_until(&self, what: &str, condition: impl Fn(&str) -> bool) -> String {
         let found = self.until(what, |screen| {
             let fits = condition(screen);
             if !fits && screen.contains("STOPPED") {
@@ -83,27 +94,27 @@ impl Stage {
     }
 
     #[track_caller]
-    fn step_to(&self, text: &str) -> String {
+    pub(super) fn step_to(&self, text: &str) -> String {
         self.step_until(text, |screen| screen.contains(text))
     }
 
     /// Steps on to a leader, and returns it with a follower.
     #[track_caller]
-    fn leader_and_follower(&self) -> (String, String) {
+    pub(super) fn leader_and_follower(&self) -> (String, String) {
         let has_both = |screen: &str| ["LEADER", "follower"].iter().all(|role| !nodes_with(screen, role).is_empty());
         let screen = self.step_until("a leader", has_both);
         (nodes_with(&screen, "LEADER").remove(0), nodes_with(&screen, "follower").remove(0))
     }
 
     /// Selects a node, and presses a key.
-    fn on(&self, node: &str, key: &str) {
+    pub(super) fn on(&self, node: &str, key: &str) {
         // The cards move in a partition, but the rows of the overview stay in order.
         let down = vec!["Down"; node[1..].parse::<usize>().unwrap() - 1];
         self.terminal.keys(&[&["v", "g"], &down[..], &["v", key]].concat());
     }
 
     #[track_caller]
-    fn confirm(&self) {
+    pub(super) fn confirm(&self) {
         let screen = self.shows("Do it");
         match screen.split_once(" to continue:").and_then(|(before, _)| before.rsplit_once("type ")) {
             Some((_, phrase)) => self.terminal.run(phrase),
@@ -233,13 +244,8 @@ fn a_one_way_cut_deposes_the_leader_and_time_runs_again_when_the_console_dies() 
 
 #[test]
 fn x_differs_on_the_sides_of_a_cut_until_it_heals() {
-    admission::alone();
-    let Some(terminal) = Terminal::open("write-x", (80, 24)) else { return };
-    terminal.run(&format!(
-        "clear; XDG_CONFIG_HOME=/nowhere {} demo --slow --nodes 3; echo ended $?",
-        env!("CARGO_BIN_EXE_raftdeck")
-    ));
-    let stage = Stage::stopped(terminal, 3);
+    let temporary = TestDirectory::for_programs();
+    let Some(stage) = Stage::demo("write-x", 3, (80, 24), &temporary) else { return };
     let cards_with = |screen: &str, value: &str| {
         let cards =
             screen.lines().skip_while(|row| !row.contains("─ Cluster")).take_while(|row| !row.contains("─ Logs"));
@@ -278,6 +284,51 @@ fn x_differs_on_the_sides_of_a_cut_until_it_heals() {
     stage.step_until("x=3 on all cards", |screen| cards_with(screen, "x=3") == 3);
     stage.terminal.keys(&["q"]);
     assert!(stage.shows("ended 0").contains(&format!("You injected 1 fault:\n  cut {old}")));
+}
+
+#[test]
+fn two_marked_nodes_split_the_vote() {
+    let Some((stage, _cluster)) = Stage::open("split-vote", 5) else { return };
+    let (old, _) = stage.leader_and_follower();
+    stage.kill(&old);
+    for follower in &nodes_with(&stage.terminal.screen(), "follower")[..2] {
+        stage.on(follower, "Space");
+    }
+    stage.terminal.keys(&["c"]);
+    stage.until("two candidates", |screen| nodes_with(screen, "CANDIDATE").len() == 2);
+    stage.step_to("Nobody gets 3 votes");
+    stage.leader_and_follower();
+}
+
+#[test]
+fn steps_stop_at_a_snapshot() {
+    let Some((stage, _cluster)) = Stage::open("snapshot", 3) else { return };
+    let (leader, follower) = stage.leader_and_follower();
+    stage.kill(&follower);
+    stage.submit_to(&leader);
+    stage.step_to("Client was told: accepted");
+    stage.terminal.run(&format!(":snapshot {leader}"));
+    stage.confirm();
+    stage.step_to("snapshot up to");
+    stage.restart(&follower);
+    let screen = stage.step_to(&format!("{leader} no longer has the entries that {follower} lacks"));
+    assert!(screen.contains("InstallSnapshot"), "{screen}");
+    stage.step_to("The snapshot is the state after entry");
+    stage.step_to(&format!("{follower} takes the leader's snapshot"));
+}
+
+#[test]
+fn a_node_joins_step_by_step_through_two_majorities() {
+    let temporary = TestDirectory::for_programs();
+    let Some(stage) = Stage::demo("joint", 3, (120, 40), &temporary) else { return };
+    stage.terminal.run("An4");
+    stage.shows("the preview waits while time stands");
+    stage.step_to("Do it");
+    stage.confirm();
+    stage.step_to("n4 is a learner");
+    let screen = stage.step_to("OLD VOTERS");
+    assert!(["needs 2 of 3", "needs 3 of 4", "old+new"].iter().all(|text| screen.contains(text)), "{screen}");
+    stage.step_to("n4 joined: 3 → 4 voters");
 }
 
 #[test]

@@ -27,4 +27,5 @@ mod simulation;
 mod tally;
 mod targets;
 mod text;
+mod truth;
 mod verbs;
