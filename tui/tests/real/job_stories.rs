@@ -61,7 +61,7 @@ impl Story {
 }
 
 const RUNS_ONCE: [&str; 2] = ["claimed", "completed"];
-const RUNS_TWICE: [&str; 4] = ["claimed", "lease_expired", "claimed", "completed"];
+const RUNS_TWICE: [&str; 5] = ["claimed", "lease_expired", "available", "claimed", "completed"];
 
 #[test]
 fn a_cut_off_node_stops_its_job_and_another_completes_it() {
@@ -121,7 +121,6 @@ fn without_a_quorum_no_lease_can_end() {
     let Some(story) = Story::with_short_job("job-quorum") else { return };
     let Story { stage, holder, .. } = &story;
     stage.terminal.run(":cut n1 / n2 / n3");
-    stage.confirm();
     stage.step_to(&format!("No quorum: {holder} cannot renew its lease"));
     stage.step_to("has run out, but only a committed entry can end it");
     stage.terminal.keys(&["H"]);

@@ -184,7 +184,7 @@ fn the_help_has_every_key_of_the_footer_and_those_of_the_clock() {
     assert!(footer.starts_with(" p stop time  ] step  K kill  x cut  J job  s submit"), "{footer}");
     console.keys("?");
     let help = console.draw(80, 24);
-    for label in ["p", "]", "K r", "x H", "J", "s", "space", "- +", "i", "v", "c", ":"] {
+    for label in ["p", "]", "K r", "x H", "J s", "space", "- +", "i", "v", "c", ":"] {
         assert!(help.contains(&format!("│ {label}  ")), "{label}:\n{help}");
     }
     assert!(help.contains("without a majority"), "{help}");

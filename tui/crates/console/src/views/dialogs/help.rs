@@ -30,9 +30,10 @@ const NAME_CELLS: usize = 16;
 
 /// Pairs of related bindings, with a shared description. Each pair takes one line, so that the help fits a small
 /// screen.
-const PAIRS: [(&str, &str, &str); 4] = [
+const PAIRS: [(&str, &str, &str); 5] = [
     ("kill", "restart", "kill the marked nodes or the selected one; restart them"),
     ("cut", "heal", "cut them off from the others; heal all faults"),
+    ("run-job", "submit", "run a long job on a node, and follow it; submit a job"),
     ("write-x", "read-x", "write the next value of x to the selected node; read x there"),
     ("slower", "faster", "run the clock slower; faster"),
 ];

@@ -117,7 +117,7 @@ impl Timeline<'_> {
         } else if lease_end - block_end > "lease".len() && row == self.lanes[1] {
             canvas.text_at(lease_end - "lease".len(), row - 1, Tone::Dim, "lease");
         }
-        // A frozen node notices only afterwards, so its report may come after the attempt's end.
+        // A node may notice only afterwards that it has lost the lease.
         if let Some(stopped_ms) = stopped_ms {
             let text = format!("{} stopped it {}", attempt.worker, skin.glyphs.up);
             let column = if stopped_ms < end_ms {
