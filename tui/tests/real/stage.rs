@@ -295,6 +295,7 @@ fn two_marked_nodes_split_the_vote() {
         stage.on(follower, "Space");
     }
     stage.terminal.keys(&["c"]);
+    stage.confirm();
     stage.until("two candidates", |screen| nodes_with(screen, "CANDIDATE").len() == 2);
     stage.step_to("Nobody gets 3 votes");
     stage.leader_and_follower();
@@ -311,8 +312,8 @@ fn steps_stop_at_a_snapshot() {
     stage.confirm();
     stage.step_to("snapshot up to");
     stage.restart(&follower);
-    let screen = stage.step_to(&format!("{leader} no longer has the entries that {follower} lacks"));
-    assert!(screen.contains("InstallSnapshot"), "{screen}");
+    stage.step_to(&format!("{leader} no longer has the entries that {follower} lacks"));
+    stage.step_to("InstallSnapshot");
     stage.step_to("The snapshot is the state after entry");
     stage.step_to(&format!("{follower} takes the leader's snapshot"));
 }

@@ -81,6 +81,12 @@ impl Writer {
                 writer.fact(world.now, Fact::Node(slot, message))?;
             }
         }
+        if let Some(followed) = world.following.job {
+            writer.fact(world.now, Fact::Follow(Some(followed)))?;
+            if let Some(job) = world.job.as_ref().filter(|job| job.id == followed) {
+                writer.fact(world.now, Fact::Job(Arc::clone(job)))?;
+            }
+        }
         Ok(writer)
     }
 

@@ -393,3 +393,16 @@ fn a_shared_row_has_a_commit_index_only_if_its_nodes_agree() {
         assert_eq!(row.map(|row| row.contains("184")), Some(is_shown), "{screen}");
     }
 }
+
+#[tokio::test]
+async fn a_result_with_an_old_token_is_not_shown_as_done() {
+    let entry = library::find("a-worker-dies").unwrap();
+    let mut model = TestConsole::healthy().model;
+    let simulation = simulation::of_scenario(entry.scenario.with_text_pauses(), 1, String::new());
+    io::lesson::simulate(&mut model, simulation, &entry.lesson).await.unwrap();
+    let last = model.lesson.as_ref().unwrap().pages.len() - 1;
+    lesson::show_page(&mut model, last);
+    let screen = text(&model, 120, 40);
+    let leader = screen.lines().find(|row| row.contains("n1 LEADER")).unwrap();
+    assert_eq!([leader.matches("t1 refused").count(), leader.matches("t1 done").count()], [1, 1], "{screen}");
+}

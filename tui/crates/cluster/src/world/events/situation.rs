@@ -17,6 +17,11 @@ impl World {
             let text = format!("Only the first election needs all members. It waits for {}.", missing.join(" "));
             return Some((Tone::Warn, text).into());
         }
+        let is_empty = self.live_statuses().any(|status| status.term > 0 && status.last == 0);
+        if is_empty && !overview.network.has_quorum() && self.live_statuses().all(|status| status.commit == 0) {
+            let text = "Until the first entry has reached a majority, an election needs all members.";
+            return Some((Tone::Warn, text.to_owned()).into());
+        }
         let subject = Subject::of(&[MessageKind::VoteRequest, MessageKind::Vote], None);
         Some(Caption::about(subject, self.split_vote(overview)?))
     }

@@ -12,7 +12,10 @@ use raftdeck_shared::{
 };
 
 use super::attempts::{self, Attempt, Outcome};
-use crate::world::{World, node::Node};
+use crate::{
+    world::log::entries::EntryId,
+    world::{World, node::Node},
+};
 
 /// How many stopped attempts and how many faults we keep.
 const KEPT_MAX: usize = 64;
@@ -147,6 +150,14 @@ impl<'a> Story<'a> {
         let stopped = self.running().and_then(|attempt| self.stop_of(attempt));
         let stopped_ago_ms = stopped.map_or(u64::MAX, |(at_ms, _)| self.now_ms.saturating_sub(at_ms));
         self.world.age_ms(self.world.following.changed_ms).min(stopped_ago_ms)
+    }
+
+    /// Returns true if this entry has reported the job as done, and the job's history has gone on without it.
+    pub fn has_refused(&self, entry: EntryId) -> bool {
+        let mut indexes = self.job.history.iter().map(|event| event.index);
+        self.world.entries.completing(self.job.id).any(|known| known == entry)
+            && self.world.is_committed(entry)
+            && indexes.find(|index| *index >= entry.index.0).is_some_and(|index| index > entry.index.0)
     }
 
     pub(crate) fn is_renewed(&self) -> bool {

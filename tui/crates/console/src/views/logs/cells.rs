@@ -15,6 +15,9 @@ use crate::{style::theme::Fill, views::widgets::log_cell::Content};
 const COMMIT_HIGHLIGHT_MS: u64 = 600;
 
 pub(super) fn content(world: &World, story: Option<&Story<'_>>, entry: EntryId) -> Content {
+    if story.is_some_and(|story| story.has_refused(entry)) {
+        return Content::Value("refused".into());
+    }
     // Only the job's history tells that an entry has ended its lease. That entry is the committed one at its index.
     let is_expiry = story.is_some_and(|story| story.expires_at(entry.index)) && world.is_committed(entry);
     match world.entries.value(entry) {

@@ -10,9 +10,9 @@ impl Card<'_> {
     pub(super) fn token(&self) -> Option<(String, Tone)> {
         let story = self.story?;
         let newest = story.attempts.last()?.token;
-        let own = story.token_on(self.node);
-        let tone = if own == Some(newest) && self.node.live() { Tone::You } else { Tone::Dim };
-        Some((own.map_or_else(|| "-".to_owned(), |token| token.to_string()), tone))
+        let own = story.token_on(self.node)?;
+        let tone = if own == newest && self.node.live() { Tone::You } else { Tone::Dim };
+        Some((own.to_string(), tone))
     }
 
     /// Fills a row if this node runs the followed job, or has stopped it. Returns whether it did.
