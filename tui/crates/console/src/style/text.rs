@@ -19,21 +19,9 @@ pub fn fit_name(name: &str, others: &[impl AsRef<str>], cells: usize, align_righ
     fit(&abbreviate(name, others, cells, '~'), cells, align_right)
 }
 
-/// Shortens a sentence to at most `cells` cells by dropping trailing clauses, or else by truncating it.
+/// Like [`fit`], but does not pad.
 pub fn shorten(text: &str, cells: usize) -> String {
-    const CLAUSE_STARTS: [&str; 9] = [": ", "; ", ", ", " (", " after ", " with ", " without ", " from ", " to "];
-    if width(text) <= cells {
-        return text.to_owned();
-    }
-    let ends = CLAUSE_STARTS.into_iter().flat_map(|start| text.match_indices(start)).map(|(end, _)| end);
-    // Only cut at a clause if at least two fifths of the width stay filled. Also avoid a cut that would leave a
-    // dangling name, such as `n2` in `n1: down; n2: slow`.
-    let is_useful = |end: &usize| {
-        let (kept, rest) = text.split_at(*end);
-        let ends_with_name = rest.starts_with(": ") && kept.contains([':', ';']);
-        (cells * 2 / 5..=cells).contains(&width(kept)) && !ends_with_name
-    };
-    ends.filter(is_useful).max().map_or_else(|| fit(text, cells, false), |end| text[..end].to_owned())
+    fit(text, width(text).min(cells), false)
 }
 
 /// Formats a count, with thousands separators if it has five or more digits: `9120`, `204,651`.
@@ -145,10 +133,12 @@ mod tests {
     }
 
     #[test]
-    fn a_sentence_loses_whole_clauses_first() {
-        let won = "n1 wins term 2 after 0.6s without a leader";
-        assert_eq!([50, 30, 20, 10].map(|cells| shorten(won, cells)), [won, &won[..25], &won[..14], "n1 wins t~"]);
-        assert_eq!(shorten("n2: its disk is almost full", 20), "n2: its disk is alm~");
+    fn a_shortened_sentence_is_always_marked() {
+        let text = "n3 failed to hand leadership over to n2: timed out";
+        assert_eq!(shorten(text, 60), text);
+        for cells in 1..text.len() {
+            assert_eq!(shorten(text, cells), format!("{}~", &text[..cells - 1]));
+        }
     }
 
     #[test]
@@ -168,11 +158,6 @@ mod tests {
         let mut names = ["n10", "n2", "west-3", "n1", "east-12", "east-9"];
         names.sort_by_key(|name| natural_sort_key(name));
         assert_eq!(names, ["east-9", "east-12", "n1", "n2", "n10", "west-3"]);
-    }
-
-    #[test]
-    fn a_shortened_sentence_does_not_end_with_the_name_of_its_subject() {
-        assert_eq!(shorten("resolved: n1: does not answer the leader", 28), "resolved: n1: does not answ~");
     }
 
     #[test]

@@ -93,7 +93,7 @@ fn is_learner(model: &Model, overview: &Overview, status: &Status) -> bool {
     if overview.network.voters.contains(status.id()) {
         is_new && is_learner_for(status)
     } else {
-        leader.is_some_and(|log| is_learner_for(log))
+        leader.is_some_and(is_learner_for)
     }
 }
 

@@ -7,7 +7,7 @@
 use std::sync::{Arc, OnceLock};
 
 use raftdeck_shared::{
-    describe::{Names, describe, kind, refusal},
+    describe::{Names, describe, kind, operator_request, refusal},
     ids::NodeId,
     wire::{
         Observation, OperatorRequest, Reason, Role, Topic, VoteRefusal, fault_spec::Fault, jobs_changed,
@@ -119,6 +119,10 @@ impl Event {
             },
             Some(What::FaultStarted(started)) if faults::cut(started).is_some() => CUT_TEMPLATES[0].to_owned(),
             Some(What::FaultEnded(ended)) if faults::cut(ended).is_some() => CUT_TEMPLATES[1].to_owned(),
+            Some(What::Operator(request)) => match who_and_what(request, names) {
+                Some(text) => text,
+                None => return self.clone(),
+            },
             Some(What::Discarded(old)) => format!("{} overwrites its log from entry {}", node(), old.from),
             _ => return self.clone(),
         };
@@ -160,6 +164,13 @@ impl Event {
             Source::Node(o, template) => template.get_or_init(|| text(o, names)),
         }
     }
+}
+
+/// Returns `admin: pause queue mail`. The caller's port and the node that was asked are left to the long form.
+fn who_and_what(request: &OperatorRequest, names: Names<'_>) -> Option<String> {
+    let host = request.from.rsplit_once(':').map_or(&*request.from, |(host, _)| host);
+    let who = if request.principal.is_empty() { host } else { &request.principal };
+    Some(clean(&format!("{who}: {}", operator_request(request, names)?)))
 }
 
 /// Returns true for the kinds of observation that [`common_text`] handles.
@@ -240,6 +251,7 @@ pub fn tone_and_prominence(o: &Observation, by_leader: bool) -> (Tone, Prominenc
             (false, false) => (Tone::Warn, Prominence::Headline),
         },
         What::MembershipChanged(_) => (Tone::Plain, Prominence::Echo),
+        What::FounderMissing(_) => (Tone::Warn, Prominence::Echo),
         // The nodes report the fault itself, so the request is only a detail. Kills are the exception.
         What::Operator(operator_request) if sets_faults(operator_request) => (Tone::Plain, Prominence::Detail),
         What::DiskRepaired(_) | What::SnapshotInstalled(_) => (Tone::Good, Prominence::Headline),
@@ -291,5 +303,19 @@ mod tests {
         let error = "star\u{200b}ted\u{1b}[31m".into();
         let event = event(What::PeerDisconnected(wire::PeerDisconnected { peer: 3, error }), false);
         assert_eq!(event.text(&|id| format!("{id}\u{1b}")), "n2 lost the connection to n3: started");
+    }
+
+    #[test]
+    fn a_command_begins_with_who_and_what() {
+        let names = |id: NodeId| id.to_string();
+        for (principal, expected) in [("admin", "admin: pause queue mail"), ("", "10.0.0.9: pause queue mail")] {
+            let request = OperatorRequest {
+                principal: principal.into(),
+                from: "10.0.0.9:5000".into(),
+                request: Some(Request::PauseQueue("mail".into())),
+                ..OperatorRequest::default()
+            };
+            assert_eq!(event(What::Operator(Box::new(request)), true).shortened(&names).text(&names), expected);
+        }
     }
 }

@@ -46,6 +46,9 @@ const NOTABLE_MAX: usize = 400;
 /// If more nodes than this share an event, we show their count instead of their names.
 const NAMES_MAX: usize = 9;
 
+/// Maximum number of lines in a cycle that we join.
+const CYCLE_MAX: usize = 4;
+
 /// An event's sort key: its hybrid time, its node (0 for this console), and its sequence number in that node's stream.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Stamp {
@@ -249,13 +252,20 @@ impl Line {
     }
 }
 
-/// Collapses consecutive identical lines into one, with a count.
+/// Collapses a line that repeats into one with a count. So too a cycle of lines, such as a link that breaks and returns.
 fn join_repeated(lines: &mut Vec<Line>) {
-    lines.dedup_by(|next, line| {
-        let is_same = next.text == line.text;
-        line.times = line.times.saturating_add(if is_same { next.times } else { 0 });
-        is_same
-    });
+    for line in std::mem::take(lines) {
+        lines.push(line);
+        let repeats = |period: &usize| {
+            let newest = || lines.iter().rev().map(|line| &line.text);
+            lines.len() >= 2 * period && newest().take(*period).eq(newest().skip(*period).take(*period))
+        };
+        let Some(period) = (1..=CYCLE_MAX).find(repeats) else { continue };
+        let repeated = lines.split_off(lines.len() - period);
+        for (line, again) in lines.iter_mut().rev().zip(repeated.iter().rev()) {
+            line.times = line.times.saturating_add(again.times);
+        }
+    }
     for line in lines.iter_mut().filter(|line| line.times > 1) {
         line.text += &format!(" ({} times)", line.times);
     }
@@ -624,5 +634,16 @@ mod tests {
         }
         assert_eq!(lines(&events, false).len(), KEPT_MAX);
         assert_eq!(lines(&events, false)[0].stamp.at_ms, 5);
+    }
+
+    #[test]
+    fn a_cycle_is_joined_and_its_last_line_stays_last() {
+        let joined = |texts: &str| {
+            let mut events = Events::default();
+            texts.split(' ').for_each(|text| events.note(1, Tone::Plain, text.to_owned()));
+            Vec::from_iter(events.lines(false, &|id| id.to_string()).into_iter().map(|line| line.text))
+        };
+        assert_eq!(joined("down up down up up down up"), ["down (3 times)", "up (4 times)"]);
+        assert_eq!(joined("down up down"), ["down", "up", "down"]);
     }
 }

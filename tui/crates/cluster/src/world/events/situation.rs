@@ -17,11 +17,6 @@ impl World {
             let text = format!("Only the first election needs all members. It waits for {}.", missing.join(" "));
             return Some((Tone::Warn, text).into());
         }
-        let is_empty = self.live_statuses().any(|status| status.term > 0 && status.last == 0);
-        if is_empty && !overview.network.has_quorum() && self.live_statuses().all(|status| status.commit == 0) {
-            let text = "Until the first entry has reached a majority, an election needs all members.";
-            return Some((Tone::Warn, text.to_owned()).into());
-        }
         let subject = Subject::of(&[MessageKind::VoteRequest, MessageKind::Vote], None);
         Some(Caption::about(subject, self.split_vote(overview)?))
     }
@@ -61,6 +56,12 @@ impl World {
         overview.network.voters.all().into_iter().filter(|voter| !overview.up(*voter)).collect()
     }
 
+    /// Returns true if a first leader was elected, but has committed nothing, and logs are still empty.
+    fn has_lost_first_leader(&self) -> bool {
+        self.live_statuses().any(|status| status.term > 0 && status.last == 0)
+            && self.live_statuses().all(|status| status.commit == 0)
+    }
+
     /// Returns true if a member is down: neither the console nor any other node is connected to it.
     pub fn is_down(&self, overview: &Overview, node: &Node) -> bool {
         node.failed && !self.has_left(node) && !node.id.is_some_and(|id| overview.up(id))
@@ -81,6 +82,9 @@ impl World {
         let leader = overview.leader.and_then(|slot| self.node(slot));
         let term = overview.term.0;
         match (leader, stale) {
+            _ if !overview.network.has_quorum() && self.has_lost_first_leader() => {
+                (Tone::Warn, "Until the first entry has reached a majority, an election needs all members.".to_owned())
+            }
             _ if !overview.network.has_quorum() => {
                 (Tone::Bad, format!("{down}No quorum: a commit needs {needed} nodes, and can get only {reached}."))
             }

@@ -326,7 +326,7 @@ impl NodeLine<'_> {
             Some(Difference { behind: entries @ 1.., .. }) => {
                 parts.push((format!("{} behind", with_commas(entries)), Tone::Warn));
             }
-            Some(_) if parts.is_empty() => return ("in sync".into(), Tone::Dim),
+            Some(_) if parts.is_empty() && self.node.live() => return ("in sync".into(), Tone::Dim),
             _ => {}
         }
         let Some((_, tone)) = parts.first() else { return dash() };

@@ -83,7 +83,7 @@ pub(crate) fn draw(model: &Model, overview: &Overview, findings: &[Finding], mut
                 skin.strong(row.tone, format!(" {mark} {}  ", fit_name(object, &names, object_cells, false))),
                 skin.span(
                     if row.tone == Tone::Bad { Tone::Title } else { Tone::Plain },
-                    fit(&shorten(&row.text, row_text_cells), row_text_cells, false),
+                    fit(&row.text, row_text_cells, false),
                 ),
                 skin.span(row.tone, arrow.clone()),
                 Span::raw(row.advice.clone()),

@@ -8,7 +8,10 @@ use ratatui::layout::{Margin, Rect};
 use super::{card::gauge, job_timeline};
 use crate::{
     model::Model,
-    style::{text::fit, theme::Skin},
+    style::{
+        text::{fit, shorten},
+        theme::Skin,
+    },
     update::job::SLEEP,
     views::widgets::canvas::{Canvas, Line, Span},
 };
@@ -69,13 +72,12 @@ fn draw_card(skin: &Skin, story: &Story<'_>, mut canvas: Canvas<'_>) {
         canvas.overlay_right(margin, 0, Span::styled(state, skin.solid(tone)).into());
     }
 
-    let shortened = |text: &str, cells: usize| fit(text, width(text).min(cells), false);
     let labelled = |label: &'static str, value: &str| {
-        Line::from(vec![skin.span(Tone::Dim, label), Span::raw(shortened(value, cells.saturating_sub(label.len())))])
+        Line::from(vec![skin.span(Tone::Dim, label), Span::raw(shorten(value, cells.saturating_sub(label.len())))])
     };
     let duration = str::from_utf8(&job.payload).ok().and_then(|ms| ms.parse().ok()).filter(|_| job.handler == SLEEP);
     let work = duration.map_or_else(|| job.handler.clone(), |ms| format!("{SLEEP} {}", format_span_ms(ms)));
-    let work = Line::from(skin.span(Tone::Title, shortened(&work, cells)));
+    let work = Line::from(skin.span(Tone::Title, shorten(&work, cells)));
     let attempt = labelled("attempt ", &format!("{} of {}", job.attempt, job.max_attempts));
     let holder = match story.running() {
         Some(attempt) => labelled("held by ", &format!("{}, token {}", attempt.worker, attempt.token)),
