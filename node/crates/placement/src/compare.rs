@@ -61,24 +61,6 @@ pub fn compare(nodes: usize, groups: usize, replicas: usize, zones: usize) -> Re
     measure(&table, zone(last + 1), replicas)
 }
 
-/// Measures each scheme for a running cluster. The table starts from the `current` placement if all groups have the
-/// same number of replicas, and all of those are on `nodes`.
-pub fn compare_running(nodes: &BTreeMap<NodeId, Zone>, current: &Layout) -> Result<[Comparison; 3], Refusal> {
-    check_range("nodes", nodes.len(), MAX_NODES)?;
-    let replicas = current.values().map(|group| group.len()).max().unwrap_or(0);
-    let mut table = Table::new(nodes, current.len(), replicas)?;
-    if current.values().all(|group| group.len() == replicas && group.iter().all(|node| nodes.contains_key(node))) {
-        for (group, current) in table.groups.values_mut().zip(current.values()) {
-            group.replicas = current.clone();
-            group.leader = *current.first().unwrap_or(&group.leader);
-        }
-        table = settle(&table);
-    }
-    // The hypothetical new node joins the zone with the fewest nodes.
-    let smallest = nodes.values().min_by_key(|zone| nodes.values().filter(|other| other == zone).count());
-    measure(&table, *smallest.unwrap_or(&Zone(0)), replicas)
-}
-
 /// Measures each scheme before and after a join and a leave. The joining node is in `zone`.
 fn measure(table: &Table, zone: Zone, replicas: usize) -> Result<[Comparison; 3], Refusal> {
     let nodes = table.nodes.len();

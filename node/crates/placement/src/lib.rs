@@ -28,7 +28,7 @@ mod survey;
 mod table;
 
 pub use self::{
-    compare::{Change, Comparison, Load, compare, compare_running},
+    compare::{Change, Comparison, Load, compare},
     config::{AgreedSettings, ConfigChange, RecordedFiles, StoredConfig},
     controller::plan,
     lineage::{GENERATIONS_MAX, Lineage, PER_GENERATION, Recovery},

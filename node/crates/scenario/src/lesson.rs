@@ -232,7 +232,7 @@ mod tests {
             (
                 "look cluster",
                 "look roof",
-                "line 13: expected a view (cluster, job, election, jobs, queues, log, faults, keys, placement), got \"roof\"",
+                "line 13: expected a view (cluster, job, election, jobs, queues, log, faults, keys), got \"roof\"",
             ),
         ] {
             assert!(LESSON.contains(from), "{from}");

@@ -5,7 +5,7 @@ use raftdeck_types::NodeId;
 use crate::words;
 
 /// Views of the console that a lesson can point at.
-pub const VIEWS: [&str; 9] = ["cluster", JOB_VIEW, "election", "jobs", "queues", "log", "faults", "keys", "placement"];
+pub const VIEWS: [&str; 8] = ["cluster", JOB_VIEW, "election", "jobs", "queues", "log", "faults", "keys"];
 
 /// The picture of the cluster that follows the newest job.
 pub const JOB_VIEW: &str = "job";

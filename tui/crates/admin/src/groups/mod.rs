@@ -2,5 +2,5 @@
 
 pub mod list;
 pub mod placement;
-pub mod placement_text;
+mod placement_text;
 pub mod placing;

@@ -12,7 +12,7 @@ Ring and rendezvous show one draw: another hash function gives other figures.";
 
 /// Formats a row for each node, followed by the effect of one node joining and of one node leaving. `nodes` yields the
 /// row labels.
-pub fn text(
+pub(super) fn text(
     schemes: &[Comparison; 3],
     nodes: impl Iterator<Item = String>,
     [joining_node, leaving_node]: [&str; 2],

@@ -368,13 +368,6 @@ const TABLE: &[Binding] = &[
     row(ANY, "keys", &["9"], Action::Go(View::Keys), "locks with holders and waiters, keys, watches, leases"),
     row(
         ANY,
-        "placement",
-        &["0"],
-        Action::Go(View::Placement),
-        "groups under a hash ring, rendezvous hashing and the table",
-    ),
-    row(
-        ANY,
         "admin",
         &["U"],
         Action::Go(View::Admin),

@@ -23,11 +23,7 @@ pub(crate) static SECTIONS: [Section; 5] = [
         binding: "cluster",
         tabs: &[Tab::View(View::Cluster), Tab::View(View::Problems), Tab::View(View::Log), Tab::View(View::Admin)],
     },
-    Section {
-        title: "Raft",
-        binding: "raft-tabs",
-        tabs: &[Tab::Picture, Tab::View(View::Keys), Tab::View(View::Placement)],
-    },
+    Section { title: "Raft", binding: "raft-tabs", tabs: &[Tab::Picture, Tab::View(View::Keys)] },
     Section { title: "History", binding: "election", tabs: &[Tab::View(View::Election), Tab::View(View::Faults)] },
     Section { title: "Jobs", binding: "jobs", tabs: &[Tab::View(View::Jobs)] },
     Section { title: "Queues", binding: "queues", tabs: &[Tab::View(View::Queues), Tab::View(View::Flow)] },

@@ -17,8 +17,6 @@ pub(crate) enum View {
     Flow,
     /// Locks, keys, watches and leases.
     Keys,
-    /// A comparison of three ways to place the Raft groups on the nodes.
-    Placement,
     /// Nodes, groups, users and the other administrative lists.
     Admin,
     /// Problems and error groups.
@@ -29,7 +27,7 @@ pub(crate) enum View {
 
 impl View {
     /// All views except `Page`, in the order of their keys.
-    pub(crate) const ALL: [View; 11] = [
+    pub(crate) const ALL: [View; 10] = [
         View::Cluster,
         View::Election,
         View::Jobs,
@@ -38,7 +36,6 @@ impl View {
         View::Faults,
         View::Flow,
         View::Keys,
-        View::Placement,
         View::Admin,
         View::Problems,
     ];

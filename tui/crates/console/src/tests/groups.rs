@@ -63,7 +63,7 @@ fn in_g3(groups: u64) -> TestConsole {
 
 #[test]
 fn screens_with_a_node_down() {
-    let states = [("six groups", 6, ""), ("a kill", 6, "K"), ("placement", 6, "0"), ("64 groups", 64, "")];
+    let states = [("six groups", 6, ""), ("a kill", 6, "K"), ("64 groups", 64, "")];
     for (width, height) in [(80, 24), (120, 40)] {
         let screens = states.map(|(name, groups, keys)| {
             let mut console = in_g3(groups);

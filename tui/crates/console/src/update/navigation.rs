@@ -48,8 +48,7 @@ pub(crate) fn set_filter(model: &mut Model, text: &str) -> Result<(), String> {
 /// Moves the cursor down by `by` rows, or up if negative. [`isize::MIN`] and [`isize::MAX`] go to the first and last
 /// row.
 pub(crate) fn move_vertically(model: &mut Model, by: isize) {
-    let view = model.view;
-    let count = match view {
+    let count = match model.view {
         View::Cluster if model.focus == Pane::Events => {
             let lines = model.shown().filtered_events(model.shows_all_events, model.filter());
             model.events_pane_end = scrolled(&lines, model.events_pane_end, by, |line| line.stamp);
@@ -77,7 +76,6 @@ pub(crate) fn move_vertically(model: &mut Model, by: isize) {
             return;
         }
         View::Election => model.shown().elections().len(),
-        View::Placement => model.browse.placement.text.lines().count(),
         View::Jobs | View::Queues | View::Faults | View::Flow | View::Keys | View::Admin | View::Problems => {
             if let Some(list) = model.list() {
                 rows::step(model, list, by);
@@ -86,8 +84,7 @@ pub(crate) fn move_vertically(model: &mut Model, by: isize) {
         }
     };
     let last = count.saturating_sub(1);
-    let row = model.browse.row(view).min(last).saturating_add_signed(by).min(last);
-    model.browse.rows.insert(view, row);
+    model.browse.election = model.browse.election.min(last).saturating_add_signed(by).min(last);
 }
 
 /// Moves the cursor through the nodes in their sort order. In the picture, skips nodes that have no card.

@@ -14,10 +14,7 @@ use super::{
     in_group, votes,
     widgets::canvas::{Canvas, Line, Span, wrap_with_label},
 };
-use crate::{
-    model::{Model, view::View},
-    style::text::fit,
-};
+use crate::{model::Model, style::text::fit};
 
 /// The widths of the table's first column and of each voter's column.
 const WIDTHS: (usize, usize) = (11, 6);
@@ -32,7 +29,7 @@ pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
     let world = model.shown();
     let skin = &model.skin;
     let elections = world.elections();
-    let index = model.browse.row(View::Election).min(elections.len().saturating_sub(1));
+    let index = model.browse.election.min(elections.len().saturating_sub(1));
     let state = match elections.len() {
         0 | 1 => String::new(),
         n => format!("{} of {n} (up, down)", index + 1),

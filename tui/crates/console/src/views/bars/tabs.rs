@@ -36,12 +36,9 @@ pub(crate) fn draw(model: &Model, mut canvas: Canvas<'_>) {
     let open = model.tab();
     let mut line = Line::default();
     for &tab in open.section().tabs {
-        // Hide the placement tab if the cluster has only one Raft group, unless that tab is open.
-        if tab == open || tab != Tab::View(View::Placement) || model.shown().has_groups() {
-            let start = line.width();
-            line.extend(entry(model, tab.name(), tab.label(), tab == open));
-            canvas.hit(0, start..line.width(), Hit::Action(tab.action()));
-        }
+        let start = line.width();
+        line.extend(entry(model, tab.name(), tab.label(), tab == open));
+        canvas.hit(0, start..line.width(), Hit::Action(tab.action()));
     }
     canvas.line(0, line);
 }
