@@ -127,7 +127,7 @@ pub(crate) fn model(target: Option<&Target>, console_args: &ConsoleArgs, now: Ti
     if let Some(hint) = console_args.hint
         && !model.read_only
     {
-        model.toast = Some(Toast { tone: Tone::Title, text: hint.into(), until_run_ms: HINT_MS });
+        model.toast = Some(Toast { tone: Tone::Title, text: hint.into(), until_run_ms: Some(HINT_MS) });
     }
     model.verbs = console_args.verbs.clone();
     model.mouse = mouse;

@@ -129,6 +129,8 @@ pub(crate) struct Form {
     pub(crate) entries: Vec<Entry>,
     pub(crate) focused: usize,
     pub(crate) error: String,
+    /// The values with which the form was opened.
+    pub(crate) initial: Vec<String>,
 }
 
 impl Form {
@@ -162,7 +164,12 @@ impl Form {
         let is_skipped = |entry: &Entry| !entry.is_required && (spec.edits || entry.option == "--for");
         let first_empty = entries.iter().position(|entry| entry.value().is_empty() && !is_skipped(entry));
         let focused = first_empty.unwrap_or(usize::from(spec.edits).min(entries.len() - 1));
-        Form { spec, entries, focused, error: String::new() }
+        let initial = entries.iter().map(Entry::value).collect();
+        Form { spec, entries, focused, error: String::new(), initial }
+    }
+
+    pub(crate) fn is_edited(&self) -> bool {
+        self.entries.iter().zip(&self.initial).any(|(entry, initial)| entry.value() != *initial)
     }
 
     /// Builds the command line. Each `_` in the spec's template takes the next field's value, and the options follow.

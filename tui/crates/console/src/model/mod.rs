@@ -20,7 +20,6 @@ pub(crate) mod lesson;
 pub(crate) mod listing;
 pub mod msg;
 pub(crate) mod picture;
-pub mod placement;
 pub(crate) mod range;
 pub(crate) mod section;
 pub(crate) mod text_field;
@@ -71,7 +70,6 @@ use self::{
     lesson::LessonState,
     listing::{Listing, Page},
     msg::CommandId,
-    placement::Placement,
     range::Range,
     text_field::Field,
     view::{Pane, View},
@@ -107,9 +105,8 @@ const LESSON_KEY_POLL_INTERVAL: Duration = Duration::from_millis(50);
 pub(crate) const COLUMNS_MIN: u16 = 60;
 pub(crate) const ROWS_MIN: u16 = 16;
 
-/// How long a normal toast and an error toast stay on screen.
-const TOAST_MS: u64 = 6_000;
-const TOAST_BAD_MS: u64 = 12_000;
+/// How long a toast stays on screen, unless it tells of a failure.
+const TOAST_MS: u64 = 4_000;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Button {
@@ -164,14 +161,13 @@ pub(crate) enum Dialog {
 /// The operator's position in each list and view.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Browse {
-    /// The position in views that are not lists: the selected election, and the placement view's first visible line.
-    pub(crate) rows: BTreeMap<View, usize>,
+    /// The selected election.
+    pub(crate) election: usize,
     /// Keyed by list name.
     pub(crate) listings: BTreeMap<&'static str, Listing>,
     pub(crate) focused: BTreeMap<View, &'static List>,
     pub(crate) page: Option<Page>,
     pub(crate) log: LogText,
-    pub(crate) placement: Placement,
 }
 
 /// The tail of a node's log, as last read.
@@ -184,12 +180,6 @@ pub(crate) struct LogText {
     pub(crate) selected_line: Option<usize>,
     pub(crate) asked_run_ms: Option<u64>,
     pub(crate) read_run_ms: Option<u64>,
-}
-
-impl Browse {
-    pub(crate) fn row(&self, view: View) -> usize {
-        self.rows.get(&view).copied().unwrap_or_default()
-    }
 }
 
 /// The reads of the job that the picture follows.
@@ -213,6 +203,8 @@ pub(crate) struct Pending {
     pub(crate) begun_run_ms: u64,
     /// True once we have told the operator that the command waits for the stopped clock.
     pub(crate) is_wait_explained: bool,
+    /// The nodes that this command has killed, if it succeeds.
+    pub(crate) victims: Vec<Slot>,
     /// True for a submit whose job the picture will follow.
     pub(crate) is_staged: bool,
     /// The form to reopen if the command is refused.
@@ -248,8 +240,8 @@ pub(crate) struct Drawn {
     pub(crate) calls: Vec<(Rect, Call)>,
     /// The logs as runs of entries, with the time at which they were counted.
     pub(crate) runs: Option<(u64, Runs)>,
-    /// The upper border of the overview's graph.
-    pub(crate) graph_top: Option<u16>,
+    /// Whether the overview's graph is on screen.
+    pub(crate) has_graph: bool,
     /// The log entry boxes, each with its node and entry.
     pub(crate) entries: Vec<(Rect, Slot, EntryId)>,
     /// The problems in the live overview, each with the time it first appeared there.
@@ -263,7 +255,8 @@ pub(crate) struct Drawn {
 pub(crate) struct Toast {
     pub(crate) tone: Tone,
     pub(crate) text: String,
-    pub(crate) until_run_ms: u64,
+    /// `None` if it stays until the next key.
+    pub(crate) until_run_ms: Option<u64>,
 }
 
 /// Where the facts come from.
@@ -338,8 +331,8 @@ pub(crate) struct Model {
     pub(crate) outputs: Vec<Output>,
     /// The lines that were typed after `:`, oldest first.
     pub(crate) command_history: Vec<String>,
-    /// A form whose command was refused while another dialog was open.
-    pub(crate) refused_form: Option<Form>,
+    /// The form that was last refused, or closed after typing in it.
+    pub(crate) draft: Option<Form>,
     pub(crate) verbs: Verbs,
     /// With TLS, the user and roles that the nodes authenticate this console as.
     pub(crate) user: Option<(String, Vec<Role>)>,
@@ -447,7 +440,7 @@ impl Model {
             Some(FRAME)
         } else if live && self.is_picture_moving() {
             Some(if self.is_picture_layout() { PICTURE_FRAME } else { SMALL_PICTURE_FRAME })
-        } else if self.toast.is_some()
+        } else if self.toast.as_ref().is_some_and(|toast| toast.until_run_ms.is_some())
             || self.must_watch_clock()
             || self.needs_data()
             || (live && self.live.changes_quickly())
@@ -496,10 +489,11 @@ impl Model {
         self.playback.as_ref().is_some_and(|playback| playback.playing)
     }
 
-    /// Shows a toast, replacing the current one.
+    /// Shows a toast, replacing the current one. A failure stays until the next key.
     pub(crate) fn notify(&mut self, tone: Tone, text: impl Into<String>) {
-        let stays_ms = if tone == Tone::Bad { TOAST_BAD_MS } else { TOAST_MS };
-        self.toast = Some(Toast { tone, text: text.into(), until_run_ms: self.now.run_ms.saturating_add(stays_ms) });
+        let is_failure = matches!(tone, Tone::Warn | Tone::Bad);
+        let until_run_ms = if is_failure { None } else { Some(self.now.run_ms.saturating_add(TOAST_MS)) };
+        self.toast = Some(Toast { tone, text: text.into(), until_run_ms });
     }
 
     /// Removes all marks. Returns whether there were any.

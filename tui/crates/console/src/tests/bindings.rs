@@ -3,6 +3,7 @@
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use raftdeck_cluster::world::fact::Slot;
 use raftdeck_shared::{ids::NodeId, wire};
+use raftdeck_text::tone::Tone;
 
 use super::{
     fixture::{TestConsole, UNIX_MS, acts, asks, election, jobs, role, run, seen, set_link, split, status, toast},
@@ -206,7 +207,7 @@ fn tab_cycles_through_the_panes() {
 fn a_toast_disappears_and_needs_no_further_tick() {
     let mut console = TestConsole::healthy();
     assert!(console.model.tick_interval().is_none(), "an idle, healthy cluster needs no tick");
-    console.keys("r");
+    console.model.notify(Tone::Good, "done");
     assert!(console.model.tick_interval().is_some());
     console.run_ms += 60_000;
     console.tell(Body::Tick);
@@ -369,7 +370,10 @@ fn errors_in_the_config_file_are_shown_one_after_the_other() {
     console.model.notices = vec!["c.toml:1: a".into(), "c.toml:2: b".into()];
     console.tell(Body::Tick);
     assert_eq!(toast(&console), "c.toml:1: a");
-    console.run_ms += 13_000;
+    console.run_ms += 60_000;
+    console.tell(Body::Tick);
+    assert_eq!(toast(&console), "c.toml:1: a", "a failure stays until the next key");
+    console.press(KeyCode::Down);
     console.tell(Body::Tick);
     assert_eq!(toast(&console), "c.toml:2: b");
 }

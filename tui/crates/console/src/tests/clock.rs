@@ -180,6 +180,7 @@ fn a_small_step_and_a_clicker_run_the_clock_and_stay_in_the_present() {
 #[test]
 fn the_help_has_every_key_of_the_footer_and_those_of_the_clock() {
     let mut console = slow_motion();
+    console.model.live.set_local(true);
     let footer = console.draw(80, 24).lines().last().unwrap().to_owned();
     assert!(footer.starts_with(" p stop time  ] step  K kill  x cut  J job  s submit"), "{footer}");
     console.keys("?");

@@ -17,7 +17,7 @@ use crate::{
     },
 };
 
-const VIEW_KEYS: &str = "134567890U!";
+const VIEW_KEYS: &str = "13456789U!";
 
 #[test]
 fn each_view_keeps_its_key_and_is_a_tab_of_one_section() {
@@ -81,7 +81,7 @@ fn the_search_of_the_help_knows_ordinary_words() {
 #[test]
 fn only_a_throwaway_cluster_asks_nothing() {
     // In this cluster, each of the two faults ends the quorum.
-    for key in ["K", "x", "s"] {
+    for key in ["K", "x"] {
         for is_throwaway in [false, true] {
             let mut console = split();
             console.set_throwaway(is_throwaway);
@@ -89,9 +89,57 @@ fn only_a_throwaway_cluster_asks_nothing() {
             assert_eq!((runs, console.model.dialog.is_none()), (is_throwaway, is_throwaway), "{key}");
         }
     }
+}
+
+#[test]
+fn only_the_slow_demo_submits_without_a_form() {
     let mut console = TestConsole::healthy();
     console.set_throwaway(true);
-    assert_eq!(acts(console.keys("vs")), [run(1, "submit echo hello --node n1")]);
+    assert_eq!(acts(console.keys("vs")), []);
+    assert!(console.draw(80, 24).contains("Submit a job"));
+    console.press(KeyCode::Esc);
+    for id in 1..=5 {
+        console.status(raftdeck_shared::wire::NodeStatus { message_delay_ms: 400, ..status(id) });
+    }
+    console.set_throwaway(true);
+    console.model.cursor = 0;
+    assert_eq!(acts(console.keys("2s")), [run(1, "submit echo hello --node n1")]);
+}
+
+#[test]
+fn a_closed_form_keeps_its_draft() {
+    let mut console = TestConsole::healthy();
+    console.keys("sresize");
+    console.press(KeyCode::Esc);
+    assert!(!console.draw(80, 24).contains("resize"));
+    console.keys("s");
+    assert!(console.draw(80, 24).contains("resize"));
+}
+
+#[test]
+fn the_footer_offers_faults_only_if_the_cluster_accepts_them() {
+    let mut console = TestConsole::healthy();
+    let offers = |console: &mut TestConsole| {
+        let screen = console.draw(120, 40);
+        ["K kill", "x cut", "H heal", "r restart"].map(|key| screen.lines().last().unwrap().contains(key))
+    };
+    assert_eq!(offers(&mut console), [true, true, true, false]);
+    console.model.live.set_local(true);
+    for id in 1..=5 {
+        console.status(raftdeck_shared::wire::NodeStatus { faults_enabled: false, ..status(id) });
+    }
+    assert_eq!(offers(&mut console), [false, false, false, true]);
+}
+
+#[test]
+fn a_kill_that_failed_does_not_explain_a_dead_node() {
+    let mut console = TestConsole::healthy();
+    console.keys("Ky");
+    console.tell(Body::Done(CommandId(1), Err("no answer".into())));
+    console.lose(1);
+    let screen = console.draw(120, 40);
+    assert!(!screen.contains("you killed it"), "{screen}");
+    assert!(!screen.lines().any(|row| row.contains("n1  unreachable") && row.contains("in sync")), "{screen}");
 }
 
 #[test]
@@ -148,6 +196,7 @@ fn a_one_way_cut_is_not_drawn_as_a_partition() {
 fn the_remedy_for_an_own_kill_is_a_restart() {
     let mut console = TestConsole::healthy();
     console.keys("Ky");
+    console.tell(Body::Done(CommandId(1), Ok("n1 killed".into())));
     console.lose(1);
     assert!(console.draw(120, 40).contains("you killed it"));
     console.model.live.set_local(true);

@@ -41,6 +41,7 @@ fn an_abandoned_change_is_named_with_what_was_left() {
 fn a_read_does_not_delay_the_end() {
     let mut console = TestConsole::healthy();
     console.enter("kill n1 --dry-run");
+    assert_eq!(acts(console.keys("q")), [], "the first key closes the command's page");
     assert_eq!(acts(console.keys("q")), [Effect::Quit]);
 }
 

@@ -112,7 +112,7 @@ fn a_list_is_filtered_and_sorted_and_its_marked_rows_get_a_command_each() {
     console.enter("filter available<100");
     assert_eq!(ids(&console), ["mail", "-odd"]);
     assert_eq!(console.confirmed("aP"), [run(2, "pause -- -odd"), run(3, "pause mail")]);
-    console.keys("0/");
+    console.keys("3/");
     assert_eq!((toast(&console), console.model.dialog.is_none()), ("this view has nothing to filter", true));
 }
 

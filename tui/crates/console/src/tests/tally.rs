@@ -50,12 +50,12 @@ fn the_tally_adds_up_at_every_width() {
 }
 
 #[test]
-fn a_toast_leaves_the_time_axis_and_the_help_key_in_sight() {
+fn a_toast_is_in_the_footer_and_leaves_the_time_axis_in_sight() {
     let mut console = TestConsole::healthy();
-    console.model.notify(Tone::Good, "x".repeat(70));
+    console.model.notify(Tone::Good, "x".repeat(50));
     for (width, height) in [(60, 24), (80, 24), (120, 40)] {
         let screen = console.draw(width, height);
-        assert!(["xxx", " now ", "? help"].iter().all(|words| screen.contains(words)), "{screen}");
+        assert!(screen.lines().nth_back(1).unwrap().contains("xxx") && screen.contains(" now "), "{screen}");
     }
 }
 

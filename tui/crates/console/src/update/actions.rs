@@ -92,8 +92,8 @@ fn perform(model: &mut Model, action: Action) -> Result<Vec<Effect>, String> {
         Action::StageJob => return job::stage(model),
         Action::WriteRegister => return register::write(model),
         Action::ReadRegister => return register::read(model),
-        // A demo submits a sample job without a form. In the picture, the form is prefilled with the selected node.
-        Action::Form(spec) if *spec == form::SUBMIT && model.live.is_throwaway() => {
+        // The slow demo submits a sample job without a form. In the picture, the form is prefilled with the selected node.
+        Action::Form(spec) if *spec == form::SUBMIT && model.live.is_throwaway() && model.live.is_slow_motion() => {
             return commands::submit_sample(model);
         }
         Action::Form(spec) if *spec == form::SUBMIT && model.view == View::Cluster && model.is_picture_layout() => {

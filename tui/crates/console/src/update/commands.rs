@@ -19,6 +19,7 @@ use raftdeck_admin::{
 use raftdeck_cluster::{
     snapshot::Snapshot,
     world::{fact::Fact, submit_step::Step},
+    world::{fact::Slot, node::Node},
 };
 use raftdeck_scenario::action::ActionKind;
 use raftdeck_text::{cells::clean, count, ms, shell_line, tone::Tone};
@@ -169,7 +170,9 @@ pub(crate) fn handle_lookup(model: &mut Model, command_id: CommandId, bound: Res
         }
         Err(why) => {
             model.dialog = confirm.form.take().map(|form| Dialog::Form(Form { error: clean(&why), ..form }));
-            model.notify(Tone::Warn, clean(&why));
+            if model.dialog.is_none() {
+                model.notify(Tone::Warn, clean(&why));
+            }
         }
     }
 }
@@ -188,9 +191,6 @@ pub(crate) fn start(model: &mut Model, commands: Vec<Command>, form: Option<&For
         {
             let title = if command.has_private_title() { command.verb.name.to_owned() } else { command.title() };
             model.add_fact(Fact::Did { text: clean(&format!("YOU {title}")), action });
-            if action == ActionKind::Kill {
-                model.killed.extend(title.split([' ', ',']).filter_map(|word| model.live.slot_by_name(word)));
-            }
         }
         model.shell_command = command.restricted_line(&cluster, &model.flags);
         let pending = Pending {
@@ -199,6 +199,7 @@ pub(crate) fn start(model: &mut Model, commands: Vec<Command>, form: Option<&For
             verb: Some(command.verb),
             begun_run_ms: model.now.run_ms,
             is_wait_explained: false,
+            victims: victims(model, &command),
             is_staged: job::is_staged(model, command.words()),
             form: form.cloned(),
         };
@@ -230,6 +231,16 @@ pub(crate) fn start(model: &mut Model, commands: Vec<Command>, form: Option<&For
         Effect::Run { command_id, command: Box::new(command) }
     };
     commands.into_iter().map(start).collect()
+}
+
+/// Returns the running nodes that a command is about to kill.
+fn victims(model: &Model, command: &Command) -> Vec<Slot> {
+    if command.verb.impact != Impact::Changes(ActionKind::Kill) {
+        return Vec::new();
+    }
+    let title = command.title();
+    let named = title.split([' ', ',']).filter_map(|word| model.live.slot_by_name(word));
+    named.filter(|slot| model.live.node(*slot).is_some_and(Node::connected)).collect()
 }
 
 /// Registers a running command and creates its output entry. Evicts the oldest finished outputs if there are too many.
@@ -287,8 +298,11 @@ pub(crate) fn explain_stopped_clock(model: &mut Model) {
 /// Handles a finished command. If it failed promptly, its form reopens. Otherwise we keep the form until the operator
 /// opens it again.
 pub(crate) fn handle_done(model: &mut Model, command_id: CommandId, outcome: Result<String, String>) {
-    let Pending { title, is_private, verb, begun_run_ms, is_staged, form, .. } =
+    let Pending { title, is_private, verb, begun_run_ms, victims, is_staged, form, .. } =
         model.pending.remove(&command_id.0).unwrap_or_default();
+    if outcome.is_ok() {
+        model.killed.extend(victims);
+    }
     let is_submit = verb.is_some_and(|verb| verb.name == "submit");
     if is_submit {
         model.add_fact(Fact::Submit(command_id.0, Step::Left));
@@ -318,7 +332,8 @@ pub(crate) fn handle_done(model: &mut Model, command_id: CommandId, outcome: Res
         Ok(_) => model.notify(Tone::Good, clean(&text)),
         Err(why) => {
             let failed = clean(&format!("{title} failed: {why}"));
-            if !is_shown && !is_explained_in_picture {
+            let reopens = form.is_some() && model.dialog.is_none() && is_recent && !is_explained_in_picture;
+            if !is_shown && !is_explained_in_picture && !reopens {
                 model.notify(Tone::Bad, failed.clone());
             }
             let failed = match verb {
@@ -327,10 +342,10 @@ pub(crate) fn handle_done(model: &mut Model, command_id: CommandId, outcome: Res
             };
             model.add_fact(if is_submit { Fact::Refused(failed) } else { Fact::Own(Tone::Bad, failed) });
             match form.map(|form| Form { error: clean(&why), ..form }) {
-                Some(form) if model.dialog.is_none() && is_recent && !is_explained_in_picture => {
+                Some(form) if reopens => {
                     model.dialog = Some(Dialog::Form(form));
                 }
-                form => model.refused_form = form.or(model.refused_form.take()),
+                form => model.draft = form.or(model.draft.take()),
             }
         }
     }
@@ -397,7 +412,7 @@ pub(crate) fn terminal_tab(model: &mut Model, close: bool) -> Result<Vec<Effect>
     Ok(vec![Effect::Tab { command_id, node, close }])
 }
 
-/// Opens a form prefilled with the marked nodes and the `given` values, or restores the form if it was just refused.
+/// Opens a form prefilled with the marked nodes and the `given` values, or restores its draft.
 pub(crate) fn open_form(
     model: &mut Model,
     spec: &'static FormSpec,
@@ -424,8 +439,8 @@ pub(crate) fn open_form(
         ));
     }
     // Forms for edits and faults are always built afresh, because their values depend on the current selection.
-    let refused = model.refused_form.take_if(|form| form.spec == spec && !spec.edits && !is_fault_form);
-    let form = refused.unwrap_or_else(|| Form::new(spec, &model.verbs, (&model.names("node"), &chosen), given));
+    let draft = model.draft.take_if(|form| form.spec == spec && !spec.edits && !is_fault_form);
+    let form = draft.unwrap_or_else(|| Form::new(spec, &model.verbs, (&model.names("node"), &chosen), given));
     model.dialog = Some(Dialog::Form(form));
     Ok(())
 }
@@ -443,10 +458,10 @@ pub(crate) fn submit_sample(model: &mut Model) -> Result<Vec<Effect>, String> {
 /// Opens the submit form for the selected node. Enter alone submits a default job that any cluster can run.
 pub(crate) fn open_submit_to_node(model: &mut Model) -> Result<(), String> {
     let node = only("submit", &targets::nodes(model))?.name.clone();
-    // If the last submit was refused, keep what the operator typed, except for the node.
-    let refused = model.refused_form.take_if(|form| *form.spec == form::SUBMIT);
+    // Keep what the operator has typed, except for the node.
+    let draft = model.draft.take_if(|form| *form.spec == form::SUBMIT);
     let typed = |field: &str| {
-        let entry = refused.as_ref()?.entries.iter().find(|entry| entry.label.replace(' ', "-") == field)?;
+        let entry = draft.as_ref()?.entries.iter().find(|entry| entry.label.replace(' ', "-") == field)?;
         Some(entry.value())
     };
     open_form(model, &form::SUBMIT, |field| match field {

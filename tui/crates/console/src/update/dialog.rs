@@ -28,8 +28,11 @@ const SCROLL_LINES: usize = 5;
 pub(crate) fn key(model: &mut Model, key: &KeyEvent) -> Vec<Effect> {
     let Some(open) = model.dialog.take() else { return Vec::new() };
     if key.code == KeyCode::Esc {
-        if matches!(open, Dialog::Filter(_)) {
-            let _ = navigation::set_filter(model, ""); // The empty filter is valid.
+        match open {
+            Dialog::Filter(_) => _ = navigation::set_filter(model, ""), // The empty filter is valid.
+            Dialog::Form(form) => keep_draft(model, Some(form)),
+            Dialog::Confirm(confirm) => keep_draft(model, confirm.form),
+            Dialog::Palette(_) | Dialog::Leaving(_) => {}
         }
         return Vec::new();
     }
@@ -45,6 +48,13 @@ pub(crate) fn key(model: &mut Model, key: &KeyEvent) -> Vec<Effect> {
             leaving::key(key)
         }
         Dialog::Form(form) => form_key(model, form, key),
+    }
+}
+
+/// Keeps a closed form for the next time that it opens, unless it has only what it was opened with.
+fn keep_draft(model: &mut Model, form: Option<Form>) {
+    if let Some(form) = form.filter(Form::is_edited) {
+        model.draft = Some(Form { error: String::new(), ..form });
     }
 }
 
@@ -121,7 +131,7 @@ fn confirm_key(model: &mut Model, mut confirm: Confirm, key: &KeyEvent) -> Vec<E
         // The lookup is a read, which needs time to run.
         _ if waits_for_time && is_key("pause") => clock::toggle(model),
         _ if waits_for_time && is_key("event-on") => clock::step(model, clock::QUIET_PERIOD_MS),
-        KeyCode::Char('n') if !needs_phrase => return cancel(model),
+        KeyCode::Char('n') if !needs_phrase => return cancel(model, confirm),
         // We are still looking up what the command would affect, so the operator can only cancel.
         _ if confirm.lookup.is_some() => {}
         KeyCode::Char('y') if !needs_phrase => return accept(model, confirm),
@@ -131,7 +141,7 @@ fn confirm_key(model: &mut Model, mut confirm: Confirm, key: &KeyEvent) -> Vec<E
         }
         KeyCode::Enter => match confirm.focused_button(needs_phrase) {
             Some(Button::Confirm) => return accept(model, confirm),
-            Some(Button::Cancel) => return cancel(model),
+            Some(Button::Cancel) => return cancel(model, confirm),
             None => {}
         },
         KeyCode::PageUp => confirm.top = confirm.top.saturating_sub(SCROLL_LINES),
@@ -177,7 +187,8 @@ fn accept(model: &mut Model, Confirm { command, more, form, .. }: Confirm) -> Ve
     commands::start(model, all, form.as_ref())
 }
 
-fn cancel(model: &mut Model) -> Vec<Effect> {
+fn cancel(model: &mut Model, confirm: Confirm) -> Vec<Effect> {
+    keep_draft(model, confirm.form);
     model.notify(Tone::Plain, "cancelled: nothing was done");
     Vec::new()
 }

@@ -49,12 +49,7 @@ pub(crate) fn update(model: &mut Model, msg: Msg) -> Vec<Effect> {
     let streaming = commands::streaming_command(model);
     let lookup = commands::pending_lookup(model);
     let is_lookup_reply = matches!(msg.body, Body::Bound(..));
-    let warning_in_past = model.toast.clone().filter(|toast| toast.tone == Tone::Warn && model.playback.is_some());
     let mut effects = dispatch(model, msg);
-    // Clear a warning such as "press L first" when the operator returns to the present.
-    if model.playback.is_none() && model.toast == warning_in_past {
-        model.toast = None;
-    }
     model.is_replay_shown &= model.playback.is_some();
     // Stop work that is no longer wanted: the lookup for a confirmation that was closed, and a streaming command whose
     // page was left.
@@ -80,11 +75,6 @@ pub(crate) fn update(model: &mut Model, msg: Msg) -> Vec<Effect> {
         effects.extend(feeds::request_names(model));
         commands::explain_stopped_clock(model);
     }
-    if model.view == View::Placement
-        && let Some(new) = model.browse.placement.updated(model.shown())
-    {
-        model.browse.placement = new;
-    }
     effects
 }
 
@@ -97,7 +87,7 @@ fn dispatch(model: &mut Model, msg: Msg) -> Vec<Effect> {
     if matches!(model.source, Source::Cluster) {
         model.live.advance(model.now);
     }
-    model.toast.take_if(|toast| toast.until_run_ms <= model.now.run_ms);
+    model.toast.take_if(|toast| toast.until_run_ms.is_some_and(|until_ms| until_ms <= model.now.run_ms));
     if model.toast.is_none() && !model.notices.is_empty() {
         let next = model.notices.remove(0);
         model.notify(Tone::Bad, next);
@@ -221,6 +211,7 @@ fn key(model: &mut Model, event: &KeyEvent) -> Vec<Effect> {
         effects.extend(key(model, &second));
         return effects;
     }
+    model.toast.take_if(|toast| toast.until_run_ms.is_none());
     model.is_cursor_placed = true;
     let is_held = is_held(model, event);
     model.last_key = Some((*event, model.now.run_ms));
@@ -244,7 +235,9 @@ fn key(model: &mut Model, event: &KeyEvent) -> Vec<Effect> {
     }
     let context = model.key_context();
     if let Some(row) = model.keys.find(event, context) {
-        let action = row.binding.action;
+        // A page closes first, so that leaving it cannot end a demo. Ctrl-C always quits.
+        let closes_page = row.binding.action == Action::Quit && model.view == View::Page;
+        let action = if closes_page { Action::Back } else { row.binding.action };
         // The first press has used up the marks, so a repeat would hit the node under the cursor.
         let acts_once = matches!(action, Action::OnNodes(_) | Action::Heal | Action::DropMessage);
         return if is_held && acts_once { Vec::new() } else { run_action(model, action) };

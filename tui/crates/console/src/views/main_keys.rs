@@ -1,6 +1,6 @@
 //! The most useful keys in the current view, in order of importance. Both the footer and the help show this list.
 
-use raftdeck_cluster::world::fact::Slot;
+use raftdeck_cluster::world::{fact::Slot, node::Node};
 
 use crate::{
     lists::nodes::{KILL, RESTART, TIMEOUT},
@@ -28,7 +28,7 @@ pub(super) struct MainKey {
 impl MainKey {
     /// Returns true for the help and quit keys, which go in the section bar rather than the footer.
     pub(super) fn is_in_bar(&self) -> bool {
-        matches!(self.word, Some("help" | "quit"))
+        matches!(self.name, "help" | "quit")
     }
 
     pub(super) fn new(row: &BoundKeys, word: Option<&'static str>) -> MainKey {
@@ -67,6 +67,7 @@ fn live_keys(model: &Model) -> Vec<MainKey> {
             && binding.when.is_active_in(context)
             && has_effect(model, binding.action, context)
             && model.allows(binding.action)
+            && works_on_cluster(model, binding.action)
     };
     let mut keys =
         Vec::from_iter(model.keys.rows.iter().filter(is_main).map(|row| MainKey::new(row, footer_label(model, row))));
@@ -81,6 +82,7 @@ fn footer_label(model: &Model, row: &BoundKeys) -> Option<&'static str> {
     let is_selected_up = model.live.node(Slot(model.cursor)).is_some_and(|node| node.live());
     let inapplicable = if is_selected_up { RESTART } else { KILL };
     match row.binding.action {
+        Action::Quit if model.view == View::Page => Some("close"),
         Action::SwitchLayout if model.is_picture_layout() => Some("overview"),
         Action::Mark | Action::Zoom | Action::Pause if model.is_overview() && !model.zoom => None,
         Action::Mark if model.view == View::Cluster && model.is_picture_layout() => None,
@@ -88,6 +90,19 @@ fn footer_label(model: &Model, row: &BoundKeys) -> Option<&'static str> {
         // The clock keys leave room for only one of kill and restart, so hide the one that does not apply.
         Action::OnNodes(operation) if has_clock(model) && operation == inapplicable => None,
         _ => row.binding.footer,
+    }
+}
+
+/// Returns false if this cluster would refuse the action, whatever it acts on.
+fn works_on_cluster(model: &Model, action: Action) -> bool {
+    let world = &model.live;
+    match action.verb(&model.verbs).map(|verb| verb.name) {
+        Some("kill" | "cut" | "timeout" | "heal") => {
+            world.nodes.iter().filter_map(Node::last_status).any(|status| status.faults_enabled)
+        }
+        Some("restart") => world.is_local(),
+        Some("drain") => world.has_groups(),
+        _ => true,
     }
 }
 

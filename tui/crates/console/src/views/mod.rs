@@ -28,7 +28,6 @@ mod page;
 mod panes;
 mod picture;
 mod picture_layout;
-mod placement;
 mod timeline;
 mod votes;
 mod widgets;
@@ -92,8 +91,7 @@ fn draw_screen(model: &Model, mut canvas: Canvas<'_>) {
     }
     lesson::draw(model, canvas.region(lesson));
     // The overview's graph has the demo's job counts (the tally) in its title. Elsewhere they are in the lower border.
-    let graph_top = canvas.drawn.graph_top;
-    if let Some(tally) = model.tally.as_ref().filter(|_| graph_top.is_none()) {
+    if let Some(tally) = model.tally.as_ref().filter(|_| !canvas.drawn.has_graph) {
         let mut line = tally::line(model, tally, usize::from(area.width) - 6);
         line.spans.insert(0, " ".into());
         line.push_span(" ");
@@ -117,10 +115,7 @@ fn draw_screen(model: &Model, mut canvas: Canvas<'_>) {
         Some(Dialog::Leaving(_)) => leaving::draw(model, canvas.region(body)),
         Some(Dialog::Filter(_)) | None => {}
     }
-    // The toast (a short-lived message) covers a lower border, where there is nothing to read. That of the graph is its
-    // time axis, so the toast goes above the graph.
-    let above_graph = graph_top.filter(|top| *top > panes.y).map(|top| Rect { height: top - panes.y, ..panes });
-    footer::toast(model, canvas.region(above_graph.unwrap_or(panes)));
+    footer::toast(model, canvas.region(panes.union(bar)));
 }
 
 const FILL: Constraint = Constraint::Fill(1);
@@ -166,7 +161,6 @@ fn draw_other_view(view: View, model: &Model, overview: &Overview, canvas: Canva
         }
         View::Page => page::draw(model, canvas),
         View::Log => log_file::draw(model, canvas),
-        View::Placement => placement::draw(model, canvas),
         View::Cluster => {}
     }
 }

@@ -1,10 +1,10 @@
-//! Draws the footer, which lists the keys for the current view, and the *toast*, a short-lived message above it.
+//! Draws the footer, which lists the keys for the current view, and the *toast*, a short-lived message.
 
 use raftdeck_cluster::world::events::filter::Filter;
 use raftdeck_text::{cells::width, tone::Tone};
 
 use crate::{
-    model::{Dialog, Hit, Model, bindings::When, keymap::Key, view::View},
+    model::{Dialog, Hit, Model, Toast, bindings::When, keymap::Key, view::View},
     style::{
         text::{fit, hard_wrap},
         theme::Surface,
@@ -20,33 +20,45 @@ use crate::{
 
 const TOAST_ROWS_MAX: usize = 3;
 
-/// Draws the toast over the bottom rows. Without a toast, shows the progress of a running command. While a simulation
-/// runs towards a goal, that goal is shown instead of either.
+/// Draws the toast over the sections, which are in the last row of `canvas`. A long one grows upwards, unless a dialog
+/// is open. What lasts longer goes in the border above them: the first hint, the progress of a running command, or the
+/// goal of a simulation.
 pub(crate) fn toast(model: &Model, mut canvas: Canvas<'_>) {
     let pending = model.pending.iter().next_back();
     let (tone, text) = match (&model.toast, pending, model.goal()) {
-        (_, _, Some(goal)) => (Tone::You, format!(" runs {} ...  {}", goal.describe(), model.shown().script)),
-        (Some(toast), _, None) => (toast.tone, format!(" {}", toast.text)),
+        (_, _, Some(goal)) => (Tone::You, format!("runs {} ...  {}", goal.describe(), model.shown().script)),
+        (Some(hint), _, None) if hint.tone == Tone::Title => (hint.tone, hint.text.clone()),
+        (Some(toast), _, None) => return draw_message(model, toast, canvas),
         (None, Some((command_id, pending)), None) => {
             let output = model.outputs.iter().find(|output| output.command_id == *command_id);
-            (Tone::Dim, format!(" {} ... {}", pending.title, output.map_or("", |output| &output.progress)))
+            (Tone::Dim, format!("{} ... {}", pending.title, output.map_or("", |output| &output.progress)))
         }
         (None, None, None) => return,
     };
-    // In the large picture, cut a success message to one row. The picture shows the result anyway, and a second row
-    // would cover the line that tracks a job's progress.
-    let is_brief = tone == Tone::Good && model.view == View::Cluster && model.is_picture_layout();
-    let text = if is_brief { fit(text.trim(), canvas.width().saturating_sub(4), false) } else { text };
-    let rows = hard_wrap(text.trim(), canvas.width().saturating_sub(4));
-    let first = canvas.height().saturating_sub(rows.len().min(TOAST_ROWS_MAX));
-    // Several rows are padded to the full width, to form a box. So is a single row that would run into other text.
-    let cells = match &rows[..] {
-        [only] if !canvas.has_text(width(only.trim_end()) + 3, first) => width(only.trim_end()),
-        _ => canvas.width().saturating_sub(4),
-    };
-    for (index, row) in rows.into_iter().take(TOAST_ROWS_MAX).enumerate() {
-        let text = model.skin.span(tone, format!(" {} ", fit(row.trim_end(), cells, false)));
-        canvas.overlay(1, first + index, text.patch_style(model.skin.surface(Surface::Card)).into());
+    if model.dialog.is_some() {
+        return;
+    }
+    let row = canvas.height().saturating_sub(2);
+    let room = canvas.width().saturating_sub(4);
+    let text = text.trim();
+    // Pad a text that would run into another.
+    let cells = if canvas.has_text(width(text) + 3, row) { room } else { width(text).min(room) };
+    let text = model.skin.span(tone, format!(" {} ", fit(text, cells, false)));
+    canvas.overlay(1, row, text.patch_style(model.skin.surface(Surface::Card)).into());
+}
+
+fn draw_message(model: &Model, toast: &Toast, mut canvas: Canvas<'_>) {
+    let cells = canvas.width().saturating_sub(2);
+    // The picture shows a success anyway, and a second row would cover the line that tracks a job's progress.
+    let is_brief = toast.tone == Tone::Good && model.view == View::Cluster && model.is_picture_layout();
+    let rows_max = if is_brief || model.dialog.is_some() { 1 } else { TOAST_ROWS_MAX };
+    let rows = hard_wrap(toast.text.trim(), cells);
+    let count = rows.len().min(rows_max);
+    let first = canvas.height().saturating_sub(count);
+    for index in 0..count {
+        let text = if index + 1 == count { rows[index..].concat() } else { rows[index].to_owned() };
+        let text = model.skin.span(toast.tone, format!(" {} ", fit(text.trim_end(), cells, false)));
+        canvas.overlay(0, first + index, text.patch_style(model.skin.surface(Surface::Card)).into());
     }
 }
 

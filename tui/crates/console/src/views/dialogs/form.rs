@@ -41,7 +41,7 @@ pub(crate) fn draw(model: &Model, form: &Form, mut canvas: Canvas<'_>) {
         entry if entry.is_verbatim => "ctrl-o $EDITOR   ",
         _ => "",
     };
-    canvas.text(4 + count, Tone::Dim, &format!("{keys}enter continue   tab next field   esc cancel"));
+    canvas.text(4 + count, Tone::Dim, &format!("{keys}enter continue   tab next field   esc close"));
 }
 
 /// Returns a field's row: its label, its text, and a suggested completion or a hint.

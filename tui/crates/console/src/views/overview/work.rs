@@ -46,7 +46,7 @@ pub(crate) fn draw(model: &Model, queues: &[Queue<'_>], mut canvas: Canvas<'_>) 
     if inside.is_empty() {
         return;
     }
-    canvas.drawn.graph_top = Some(canvas.area.y);
+    canvas.drawn.has_graph = true;
     let is_mirrored = inside.height >= ROWS_MIRRORED;
     let note = match (&model.tally, present) {
         (Some(tally), _) => tally::line(model, tally, canvas.width().saturating_sub(TITLE.len() + 9)),
