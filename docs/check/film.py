@@ -87,7 +87,7 @@ def play(terminal: Terminal) -> None:
     terminal.expect(re.escape("✓ done"))
     time.sleep(BEAT_S)
     press(terminal, "H", "heals the network. The majority's log overwrites x=1")
-    terminal.expect(rf"{second} follower .*no-op +x=2")
+    terminal.expect(rf"{second} follower .*no-op .*x=2")
     time.sleep(3 * BEAT_S)
 
 
@@ -98,7 +98,7 @@ def main() -> None:
         command = "raftdeck demo --slow --panes"
         show(terminal, "$", command)
         terminal.enter(f"{command} --theme dark; echo ended $?")
-        terminal.expect(r"(?s)(members +2.*){5}")
+        terminal.expect(r"(?s)(no-op +t1 +2.*){5}")
         terminal.press("+")
         time.sleep(5 * BEAT_S)
         with filming(terminal) as frames:

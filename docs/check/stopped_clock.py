@@ -23,7 +23,7 @@ def step_to(terminal: Terminal, pattern: str) -> re.Match[str]:
 def main() -> None:
     with opened(Programs(Path(sys.argv[1]).resolve(), has_default_timing=True)) as terminal:
         terminal.enter("raftdeck --theme dark demo --slow; echo ended $?")
-        terminal.expect(r"(?s)(members +2.*){5}")
+        terminal.expect(r"(?s)(no-op +t1 +2.*){5}")
         terminal.press("p")
         leader = int(step_to(terminal, r"n(\d) LEADER")[1])
         terminal.press("v", "g", *["Down"] * (leader - 1), "v", "x")

@@ -245,7 +245,7 @@ fn the_scenarios_that_are_listed_for_real_nodes_hold_on_them() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_scenario_damages_no_files_while_faults_are_off() {
-    let cluster = Cluster::with_options("--nodes 3");
+    let cluster = Cluster::with_options("--nodes 3 --tls");
     kill_9([cluster.status(2).await.unwrap().pid]);
     let file = cluster.path("damage.scn");
     for statement in ["flip n1", "flip n3", "wipe n1", "wipe n3", "lose n3"] {
