@@ -83,7 +83,7 @@ import raftdeck.worker
 from raftdeck import Client, Worker
 
 raftdeck.worker.STUCK_AFTER = 0.2
-worker = Worker(Client(os.environ["ADDRESS"]), "stuck", lease=2, grace=0.1)
+worker = Worker(Client(os.environ["ADDRESS"]), "stuck", lease=float(os.environ.get("LEASE", 2)), grace=0.1)
 
 @worker.task(timeout=0.2, max_attempts=1, key="k")
 def hang(how: str) -> bool:
@@ -141,7 +141,9 @@ def test_a_process_that_retires_is_replaced_at_once_and_finishes_its_other_jobs(
         assert [client.wait(job, TIMEOUT).state for job in (innocent, stuck)] == ["completed", "discarded"]
 
 
-def test_a_program_that_runs_its_own_worker_exits(tmp_path):
+def test_a_program_that_runs_its_own_worker_exits(tmp_path, monkeypatch):
+    # A process is silent while it exits. With a short lease, the keeper would kill one that is slow to do so.
+    monkeypatch.setenv("LEASE", "30")
     with TemporaryNode() as node, running(node, tmp_path, "app.py") as process:
         stuck = node.client.submit("hang", {"how": "asleep"})
         assert process.wait(TIMEOUT) == 1
