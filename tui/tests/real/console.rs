@@ -163,9 +163,8 @@ fn a_simulation_runs_step_by_step_and_to_its_end() {
     terminal.keys(&["L"]);
     terminal.until("the latest simulated time", |screen| screen.contains("n1 leads term 1"));
     terminal.keys(&["p", "+"]);
-    terminal.until("the end of the simulation", |screen| {
-        screen.contains("the scenario is over") && screen.contains("expect equal: holds")
-    });
+    terminal.until("the end of the simulation", |screen| screen.contains("the scenario is over"));
+    terminal.until("its last line, which the toast has covered", |screen| screen.contains("expect equal: holds"));
     terminal.keys(&["K"]);
     terminal.until("a refusal", |screen| screen.contains("kill: a simulation takes its faults from its scenario"));
     terminal.keys(&["q"]);
