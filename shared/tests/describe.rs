@@ -7,15 +7,15 @@ use prost_types::FileDescriptorSet;
 use raftdeck_shared::{
     describe::{KINDS, describe, kind},
     wire::{
-        Cause, ChangeJobRequest, ChangeScheduleRequest, ClockCompared, ClockFault, CutFault, DESCRIPTORS, DiskDamaged,
-        DiskRepaired, DiskSpace, DiskStallFault, EntriesAppended, EntriesCommitted, EntriesDiscarded, EtcdCall, Fault,
-        FaultEnd, FaultSpec, FounderMissing, JobIds, JobsChanged, JobsClaimed, JobsPurged, LeaderFound, Learner,
-        LinkFault, LogCompacted, MemberAddress, Membership, MembershipChanged, MessageError, MessageRefused,
-        NodeStarted, NodeStopping, Observation, OneWayCutFault, OperatorRequest, PauseFault, PeerConnected,
-        PeerDisconnected, PlaceRequest, PurgeRequest, QuietRequest, Reason, Replication, ReplicationChanged, Role,
-        RoleChanged, SnapshotInstalled, StateDiffers, TermChanged, TimeRange, TransferEnded, TransferStarted, VoteCast,
-        VoteReceived, VoteRefusal, change_schedule_request::Change, fault_spec, jobs_changed::Event, observation::What,
-        operator_request::Request, place_request,
+        AttemptStopped, Cause, ChangeJobRequest, ChangeScheduleRequest, ClockCompared, ClockFault, CutFault,
+        DESCRIPTORS, DiskDamaged, DiskRepaired, DiskSpace, DiskStallFault, EntriesAppended, EntriesCommitted,
+        EntriesDiscarded, EtcdCall, Fault, FaultEnd, FaultSpec, FounderMissing, JobIds, JobsChanged, JobsClaimed,
+        JobsPurged, LeaderFound, Learner, LinkFault, LogCompacted, MemberAddress, Membership, MembershipChanged,
+        MessageError, MessageRefused, NodeStarted, NodeStopping, Observation, OneWayCutFault, OperatorRequest,
+        PauseFault, PeerConnected, PeerDisconnected, PlaceRequest, PurgeRequest, QuietRequest, Reason, Replication,
+        ReplicationChanged, Role, RoleChanged, SnapshotInstalled, StateDiffers, StopReason, TermChanged, TimeRange,
+        TransferEnded, TransferStarted, VoteCast, VoteReceived, VoteRefusal, change_schedule_request::Change,
+        fault_spec, jobs_changed::Event, observation::What, operator_request::Request, place_request,
     },
 };
 
@@ -316,6 +316,10 @@ fn examples() -> Vec<(What, &'static str)> {
         (job(Event::Due(1)), "n1: 1 job is now due"),
         (job(Event::Due(3)), "n1: 3 jobs are now due"),
         (job(Event::Refused("queue name is empty".into())), "n1: queue name is empty"),
+        (
+            What::AttemptStopped(AttemptStopped { job: 7, token: 9, reason: StopReason::Cancelled.into() }),
+            "n1 stops job 7: the job was cancelled",
+        ),
         (What::Note("text of an old recording".into()), "n1 text of an old recording"),
     ]
 }
