@@ -368,6 +368,13 @@ const TABLE: &[Binding] = &[
     row(ANY, "keys", &["9"], Action::Go(View::Keys), "locks with holders and waiters, keys, watches, leases"),
     row(
         ANY,
+        "placement",
+        &["0"],
+        Action::List(&crate::lists::groups::LIST),
+        "the Raft groups, with the nodes that hold each",
+    ),
+    row(
+        ANY,
         "admin",
         &["U"],
         Action::Go(View::Admin),
