@@ -157,6 +157,7 @@ async fn members_are_replaced_under_load_while_nodes_are_killed() {
     // All logs are compacted, so the second new node needs a snapshot.
     let cuts = ["n1", "n2", "n3", "n4"].map(|name| {
         let cut = cluster.call(&["snapshot", name, "--json"]).json();
+        assert!(cut["first"].as_u64().unwrap() > commit, "{cut}");
         cut["cut"].as_u64().filter(|cut| *cut > 0).unwrap_or_else(|| panic!("{cut}"))
     });
     assert_eq!(cluster.call(&["add", "n5", "--json"]).json()["role"], "voter");
@@ -250,4 +251,17 @@ fn a_new_node_does_not_get_the_id_of_a_removed_one() {
     cluster.run("add extra");
     cluster.reload();
     assert_eq!(cluster.file.node("extra").unwrap().id.0, 4);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_snapshot_includes_the_entry_that_was_just_applied() {
+    let cluster = Cluster::with_options("--nodes 1");
+    cluster.wait_for_leader().await;
+    for round in 0..10 {
+        cluster.run(&format!("keys put x {round}"));
+        let mut admin = cluster.admin(0);
+        let applied = admin.status(raftdeck_shared::wire::StatusRequest::default()).await.unwrap().into_inner().applied;
+        let reply = admin.snapshot(raftdeck_shared::wire::SnapshotRequest::default()).await.unwrap().into_inner();
+        assert!(reply.first > applied, "{reply:?} after entry {applied}");
+    }
 }

@@ -175,11 +175,16 @@ pub(super) async fn transfer(
     Ok(wire::TransferLeadershipReply { term: term.await?.0 })
 }
 
-/// Compacts this node's log as far as possible.
+/// Compacts this node's log up to the last entry that it has applied.
 pub(super) async fn snapshot(context: &GroupContext) -> Result<wire::SnapshotReply, Status> {
     let start = || context.handle.query(|replica, _| replica.raft().log().start().index);
     let (before, now) = with_timeout(context, WRITE_TIMEOUT, async {
         let before = start().await?;
+        // The log keeps what the state database lacks, so have that written first. If the wait ends with the replica,
+        // the next request fails.
+        let applied = context.handle.query(|replica, _| replica.machine().applied()).await?;
+        context.handle.write_through(Index(applied)).await?;
+        let _ = context.handle.replica_state().wait_for(|state| state.persisted >= applied).await;
         match context.handle.control(Control::Compact).await {
             // There is nothing to compact.
             Err(RequestError::Refused(Refused::NotNow(_))) | Ok(_) => {}
