@@ -94,7 +94,7 @@ prop_compose! {
             _ => What::Job(wire::JobsChanged { index: first, event: Some(event) }),
         };
         let what = (kind >= 0).then_some(what);
-        wire::Observation { seq: n[0], at_ms: n[1], logical, node: n[2], term: n[3], what, ..Default::default() }
+        wire::Observation { seq: n[0], at_ms: n[1], logical, node: n[2], term: n[3], group: n[3] % 2, what, ..Default::default() }
     }
 }
 
@@ -149,14 +149,15 @@ fn bodies() -> impl Strategy<Value = Body> {
     ]
 }
 
-fn check_sessions(cases: u32) {
-    let config = ProptestConfig::with_cases(cases);
+fn check_sessions(config: ProptestConfig) {
     proptest!(config, |(
         from_split in any::<bool>(),
+        view in proptest::sample::select(vec!["1", "2", "3", "4"]),
         session in proptest::collection::vec((bodies(), numbers()), 1..60),
         sizes in proptest::collection::vec((1..250u16, 1..80u16), 1..4)
     )| {
         let mut console = if from_split { split() } else { TestConsole::new(5) };
+        console.keys(view);
         for (at, (body, ms)) in session.into_iter().enumerate() {
             console.run_ms = console.run_ms.saturating_add(ms % 1000);
             console.tell(body);
@@ -184,13 +185,16 @@ fn check_sessions(cases: u32) {
 
 #[test]
 fn random_sessions_do_not_panic() {
-    check_sessions(16);
+    check_sessions(ProptestConfig {
+        rng_seed: proptest::test_runner::RngSeed::Fixed(1),
+        ..ProptestConfig::with_cases(16)
+    });
 }
 
 #[test]
 #[ignore = "96 sessions"]
 fn random_sessions_do_not_panic_in_a_long_run() {
-    check_sessions(96);
+    check_sessions(ProptestConfig::with_cases(96));
 }
 
 #[test]

@@ -138,7 +138,8 @@ impl Layout<'_> {
         let is_free = |other: &u64| self.chosen.range(..=*other).next_back().is_none_or(|(_, (last, _))| last < other);
         let joins = |other: &u64| is_free(other) && self.share_a_column(index, *other);
         let first = (index.saturating_sub(RUN_MAX).max(1)..index).rev().take_while(joins).last().unwrap_or(index);
-        let last = (index + 1..=self.end.min(index + RUN_MAX)).take_while(joins).last().unwrap_or(index);
+        let last =
+            (index..=self.end.min(index.saturating_add(RUN_MAX))).skip(1).take_while(joins).last().unwrap_or(index);
         let label = Column::Entries { first: Index(first), last: Index(last) }.label().unwrap_or_default();
         let widths =
             self.entries_at(index).map(|entry| cells::content(self.world, self.story, entry).cells(entry.term.0));
