@@ -58,7 +58,7 @@ def follow(terminal: Terminal) -> Iterator[str]:
     yield "cluster"
 
     terminal.press("s", "echo", "Tab", "hello")
-    terminal.expect("payload +hello")
+    terminal.expect("payload .*hello")
     yield "submit"
     terminal.press("Enter")
     terminal.expect("job 1 submitted")

@@ -96,7 +96,7 @@ async fn the_console_and_a_recording_show_an_election_and_a_new_node() {
     terminal.until("the loss", |screen| screen.contains(&format!("lost {}", leader.name)));
     let next = cluster.wait_for_leader().await;
     terminal.until("the next leader", |screen| screen.contains(&format!("{} leads term {}", next.name, next.term)));
-    terminal.keys(&["3"]);
+    terminal.keys(&["3", "m"]);
     let title = format!("Votes for term {}", next.term);
     // The times of the votes. The screen may be captured while it is drawn, with rows of the previous view below.
     let votes = |screen: &str| -> Vec<String> {
@@ -105,9 +105,9 @@ async fn the_console_and_a_recording_show_an_election_and_a_new_node() {
     };
     let is_drawn = |screen: &str| screen.contains(&title) && !votes(screen).is_empty();
     let election = terminal.until("the votes", is_drawn);
-    terminal.keys(&["7"]);
-    terminal.until("the incident", |screen| {
-        screen.lines().any(|line| line.contains(&leader.name) && line.contains("ongoing"))
+    terminal.keys(&["3"]);
+    terminal.until("the episode", |screen| {
+        screen.lines().any(|line| line.contains(&format!("{} went down", leader.name)) && line.contains("still down"))
     });
 
     cluster.up();
@@ -136,7 +136,7 @@ async fn the_console_and_a_recording_show_an_election_and_a_new_node() {
     terminal.until("the end of the recording", |screen| {
         screen.lines().any(|row| row.contains(" n4 ") && row.contains(" in sync "))
     });
-    terminal.keys(&["3"]);
+    terminal.keys(&["3", "m"]);
     let cast = votes(&election);
     // More votes may have arrived after the live screen was captured, so the recording can have more of them.
     terminal.until("the same votes", |screen| cast.iter().all(|at| votes(screen).contains(at)));

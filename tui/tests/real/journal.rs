@@ -21,10 +21,9 @@ async fn a_console_shows_a_failover_from_before_the_restart_of_all_nodes() {
     terminal.keys(&["/", "becomes leader", "Enter"]);
     terminal
         .until("the election", |screen| screen.contains(&format!("{} becomes leader of term {}", new.name, new.term)));
-    terminal.keys(&["7"]);
-    terminal.until("the incident", |screen| {
-        screen.lines().any(|line| line.contains(&old.name) && line.contains("was down"))
-    });
+    terminal.keys(&["3"]);
+    let parts = [format!("killed {}", old.name), format!("{} won term {}", new.name, new.term), "down for".into()];
+    terminal.until("the episode", |screen| screen.lines().any(|line| parts.iter().all(|part| line.contains(part))));
     terminal.keys(&["5", "w"]);
     terminal.until("the graphs", |screen| screen.contains("Finished jobs/s") && screen.contains("last 1h"));
 }

@@ -4,6 +4,9 @@ use raftdeck_shared::plain::plain;
 use unicode_truncate::UnicodeTruncateStr as _;
 use unicode_width::{UnicodeWidthChar as _, UnicodeWidthStr as _};
 
+/// Ends a text that was shortened.
+pub const ELLIPSIS: char = '…';
+
 pub fn width(text: &str) -> usize {
     text.width()
 }

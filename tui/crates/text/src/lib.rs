@@ -13,7 +13,7 @@ pub use self::{
     excerpt::{BytesField, excerpt},
     shell_quoting::{shell_line, shell_path},
     values::{
-        clock, count, day, duration, format_duration, format_span_ms, host, ms, now_ms, offset_ms, parse_delay_ms,
-        percent_ppm,
+        clock, count, day, duration, format_duration, format_span_ms, host, is_day, ms, now_ms, offset_ms,
+        parse_delay_ms, percent_ppm,
     },
 };

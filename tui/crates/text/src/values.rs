@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use raftdeck_shared::faults::{CLOCK_OFFSET_MAX, DELAY_MAX, WHOLE_PPM};
 use raftdeck_types::duration::{decimal, parse};
-use time::OffsetDateTime;
+use time::{Date, OffsetDateTime, format_description::well_known::Iso8601};
 
 pub use raftdeck_shared::moment::parse as moment_ms;
 pub use raftdeck_types::duration::millis as ms;
@@ -120,6 +120,11 @@ pub fn format_span_ms(ms: u64) -> String {
 pub fn day(at_ms: u64) -> String {
     let moment = i64::try_from(at_ms / 1000).ok().and_then(|at| OffsetDateTime::from_unix_timestamp(at).ok());
     moment.map_or_else(String::new, |moment| moment.date().to_string())
+}
+
+/// Returns true if a text is a date, written as `YYYY-MM-DD`.
+pub fn is_day(text: &str) -> bool {
+    Date::parse(text, &Iso8601::DATE).is_ok_and(|date| date.to_string() == text)
 }
 
 /// Formats a time of day as `HH:MM:SS.mmm`, in UTC.

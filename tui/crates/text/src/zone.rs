@@ -50,6 +50,11 @@ impl Zone {
         self.stamp(unix_ms)[..8].to_owned()
     }
 
+    /// Formats a time as `2026-01-31`.
+    pub fn date(self, unix_ms: u64) -> String {
+        crate::day(self.shifted(unix_ms))
+    }
+
     /// Formats a time as `12:04:31`, adding the date if it is half a day or more from now.
     pub fn brief(self, unix_ms: u64, now_ms: u64) -> String {
         if unix_ms.abs_diff(now_ms) < DAY_MS / 2 { self.clock(unix_ms) } else { date_time(self.shifted(unix_ms)) }

@@ -133,7 +133,12 @@ impl Kill {
 fn kill_with_signal(target: &Target, node: &Node) -> Result<u32, String> {
     let directory = target.local("kill --hard").map_err(|failure| failure.message().to_owned())?;
     let pid = directory.kill(&node.name)?;
-    audit::record(directory, directory.node(&node.name)?, "kill --hard", &target.caller);
+    audit::record(
+        directory,
+        directory.node(&node.name)?,
+        raftdeck_cluster::world::chronicle::changes::KILL_COMMAND,
+        &target.caller,
+    );
     Ok(pid)
 }
 

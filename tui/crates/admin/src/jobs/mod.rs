@@ -13,7 +13,7 @@ mod import;
 pub mod list;
 pub(crate) mod named;
 pub mod names;
-pub(crate) mod options;
+pub mod options;
 pub mod purge;
 pub mod retry;
 mod retry_effects;

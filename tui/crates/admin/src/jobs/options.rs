@@ -152,7 +152,7 @@ pub(crate) fn as_stored(mut job: NewJob, declarations: &Declarations) -> Result<
 }
 
 /// Returns the options of a job by their names on the command line, each with its value if it is set.
-pub(crate) fn settings(job: &NewJob) -> [(&'static str, Option<String>); 17] {
+pub fn settings(job: &NewJob) -> [(&'static str, Option<String>); 17] {
     let unique = job.unique.clone().unwrap_or_default();
     let duration = |ms| values::format_duration(Duration::from_millis(ms));
     let text = |text: &str| (!text.is_empty()).then(|| text.to_owned());

@@ -7,7 +7,7 @@ use std::{cmp::Reverse, collections::BTreeMap};
 use raftdeck_diagnosis::{Identity, Kind, Rank, Severity};
 use raftdeck_shared::{
     ids::NodeId,
-    wire::{Downtime, JournalRecord, LeaderGap, Problem, ProblemCause},
+    wire::{Downtime, JournalRecord, LeaderGap, Problem, ProblemCause, Reason, Role, observation::What},
 };
 use serde::{Serialize, Serializer};
 
@@ -62,6 +62,10 @@ impl Incident {
     /// Returns when the incident ended, or `None` if it is ongoing.
     pub fn until_ms(&self) -> Option<u64> {
         (self.until_ms != ONGOING).then_some(self.until_ms)
+    }
+
+    pub(crate) fn is_downtime(&self) -> bool {
+        self.is_downtime
     }
 
     /// Returns true if `next` belongs to the same incident. Late or lost work in a queue is one incident, even if its
@@ -158,6 +162,8 @@ pub struct History {
     downtimes: BTreeMap<(u64, u64), Downtime>,
     /// Keyed by the term of the next leader, the group and the reporter.
     gaps: BTreeMap<(u64, u64, u64), LeaderGap>,
+    /// For each term and group: whether its candidate was asked to take over.
+    handovers: BTreeMap<(u64, u64), bool>,
 }
 
 impl History {
@@ -193,9 +199,22 @@ impl History {
         if let Some(gap) = record.gap.filter(|gap| gap.term_after > gap.term_before) {
             self.gaps.insert((gap.term_after, gap.group, node), gap);
         }
+        if let Some(observation) = &record.observation
+            && let Some(What::RoleChanged(changed)) = &observation.what
+            && changed.role() == Role::Candidate
+            && let Some(cause) = changed.cause
+        {
+            *self.handovers.entry((observation.term, observation.group)).or_default() |=
+                cause.reason() == Reason::Transfer;
+        }
+        evict_oldest(&mut self.handovers);
         evict_oldest(&mut self.problems);
         evict_oldest(&mut self.downtimes);
         evict_oldest(&mut self.gaps);
+    }
+
+    pub(crate) fn downtimes(&self) -> impl Iterator<Item = (NodeId, &Downtime)> {
+        self.downtimes.iter().map(|((_, node), downtime)| (NodeId(*node), downtime))
     }
 
     /// Returns the incidents, newest first.
@@ -212,9 +231,19 @@ impl History {
                 all.push(Incident { is_downtime: true, ..new_incident(&problem, downtime.until_ms, current) });
             }
         }
+        all.extend(self.outages(snapshot, findings));
+        all.sort_by_key(Incident::since_ms);
+        let mut all = nest_effects(merge_overlapping(all));
+        all.sort_by_key(|incident| Reverse(incident.since_ms()));
+        all
+    }
+
+    /// Returns the periods without a leader, whatever has caused them, oldest first.
+    pub(crate) fn outages(&self, snapshot: &Snapshot, findings: &[Finding]) -> Vec<Incident> {
+        let current = Current { snapshot, findings };
         let gaps = Vec::from_iter(self.gaps.iter().map(|((_, _, node), gap)| (*node, gap)));
         let elections = gaps.chunk_by(|(_, a), (_, b)| (a.term_after, a.group) == (b.term_after, b.group));
-        all.extend(elections.filter_map(|records| outage(records, current)));
+        let mut all = Vec::from_iter(elections.filter_map(|records| self.outage(records, current)));
         // Nobody has recorded an outage that still lasts.
         for finding in findings.iter().flat_map(Finding::with_effects) {
             if matches!(finding.kind, Kind::NoQuorum | Kind::NoLeader) && finding.since_ms.is_some() {
@@ -223,9 +252,26 @@ impl History {
             }
         }
         all.sort_by_key(Incident::since_ms);
-        let mut all = nest_effects(merge_overlapping(all));
-        all.sort_by_key(|incident| Reverse(incident.since_ms()));
-        all
+        merge_overlapping(all)
+    }
+
+    /// Combines the nodes' records of one election. A node may have lost the old leader before the others did, or found
+    /// the new one after them, so the outage is the period that they have in common.
+    fn outage(&self, records: &[(u64, &LeaderGap)], current: Current<'_>) -> Option<Incident> {
+        let gaps = || records.iter().map(|(_, gap)| gap);
+        let until_ms = gaps().filter_map(|gap| gap.until_ms).min()?;
+        let since_ms = gaps().map(|gap| gap.since_ms).filter(|since_ms| *since_ms < until_ms).max()?;
+        let (node, gap) = records[0];
+        // A voter that is asked before it has missed its leader takes the election for a handover. The candidate knows.
+        let is_handover = self.handovers.get(&(gap.term_after, gap.group)) != Some(&false)
+            && gaps().any(|gap| gap.transfer.unwrap_or(until_ms - since_ms < UNMARKED_TRANSFER_MS_MAX));
+        if is_handover {
+            return None;
+        }
+        let (kind, detail) =
+            if gaps().all(|gap| gap.no_quorum) { (Kind::NoQuorum, "no quorum") } else { (Kind::NoLeader, "no leader") };
+        let group = if current.snapshot.health.has_several_groups() { gap.group } else { 0 };
+        Some(new_incident(&Problem { since_ms, group, ..kind.problem(node, detail) }, until_ms, current))
     }
 
     /// Converts a recorded problem into an incident, and estimates its end if no node recorded one.
@@ -272,22 +318,6 @@ impl History {
         let mut later = self.downtimes.range((after_ms.saturating_add(1), 0)..);
         later.find(|((_, down_node), _)| *down_node == node).map(|(_, downtime)| downtime.since_ms)
     }
-}
-
-/// Combines the nodes' records of one election. A node may have lost the old leader before the others did, or found the
-/// new one after them, so the outage is the period that they have in common.
-fn outage(records: &[(u64, &LeaderGap)], current: Current<'_>) -> Option<Incident> {
-    let gaps = || records.iter().map(|(_, gap)| gap);
-    let until_ms = gaps().filter_map(|gap| gap.until_ms).min()?;
-    let since_ms = gaps().map(|gap| gap.since_ms).filter(|since_ms| *since_ms < until_ms).max()?;
-    if gaps().any(|gap| gap.transfer.unwrap_or(until_ms - since_ms < UNMARKED_TRANSFER_MS_MAX)) {
-        return None;
-    }
-    let (kind, detail) =
-        if gaps().all(|gap| gap.no_quorum) { (Kind::NoQuorum, "no quorum") } else { (Kind::NoLeader, "no leader") };
-    let (node, gap) = records[0];
-    let group = if current.snapshot.health.has_several_groups() { gap.group } else { 0 };
-    Some(new_incident(&Problem { since_ms, group, ..kind.problem(node, detail) }, until_ms, current))
 }
 
 /// Creates an incident with no reporter other than the affected node.

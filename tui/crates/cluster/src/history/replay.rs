@@ -89,12 +89,11 @@ impl Replay {
         let lead_in_ms = if is_fault(history.fact(first)?.0) { 1 } else { election_timeout_ms / 2 };
         // If no election followed, play on for long enough to show that none starts.
         let aftermath_ms = if last == first { 2 * election_timeout_ms } else { election_timeout_ms / 2 };
-        Some(Replay {
-            from_ms: time(first).saturating_sub(lead_in_ms),
-            until_ms: time(last).saturating_add(aftermath_ms),
-            seen: BTreeSet::new(),
-            stop: None,
-        })
+        Some(Replay::between(time(first).saturating_sub(lead_in_ms), time(last).saturating_add(aftermath_ms)))
+    }
+
+    pub fn between(from_ms: u64, until_ms: u64) -> Replay {
+        Replay { from_ms, until_ms, seen: BTreeSet::new(), stop: None }
     }
 
     pub(super) fn animation(&self) -> Option<ReplayAnimation> {

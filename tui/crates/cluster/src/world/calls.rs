@@ -129,7 +129,7 @@ pub fn assignment(value: &str) -> String {
 }
 
 pub fn shortened(value: &str) -> String {
-    fit(value, VALUE_CELLS_MAX, false, '~').trim_end().to_owned()
+    fit(value, VALUE_CELLS_MAX, false, raftdeck_text::cells::ELLIPSIS).trim_end().to_owned()
 }
 
 /// Formats what a read has found: `x=3`, or `no x`.

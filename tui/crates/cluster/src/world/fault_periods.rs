@@ -3,8 +3,6 @@
 
 use std::collections::VecDeque;
 
-use raftdeck_shared::ids::NodeId;
-
 use super::{World, events::timeline::TimelineEvent, node::Node};
 
 const KEPT_MAX: usize = 100;
@@ -83,18 +81,25 @@ impl World {
         }
     }
 
+    /// Returns true if neither the console nor the other nodes reach a member. One that has never reported does not
+    /// count, since it may not have been started yet.
+    pub(super) fn has_gone_down(&self, node: &Node) -> bool {
+        node.failed
+            && node.status.is_some()
+            && !self.has_left(node)
+            && !node.id.is_some_and(|id| self.health().is_up(id))
+            && self.refusal().is_none()
+    }
+
     fn current_cause(&self) -> Option<Cause> {
-        let is_up = |id: NodeId| self.health().is_up(id);
-        // A node that has never reported may not have been started yet.
-        let is_down =
-            |node: &&Node| node.failed && node.status.is_some() && !self.has_left(node) && !node.id.is_some_and(is_up);
-        let down = Vec::from_iter(self.nodes.iter().filter(is_down).map(|node| node.name.clone()));
+        let down = self.nodes.iter().filter(|node| self.has_gone_down(node));
+        let down = Vec::from_iter(down.map(|node| node.name.clone()));
         // The first side is the majority, so the nodes on all other sides are cut off.
         let mut cut_off = Vec::from_iter(self.partition_layout.sides.iter().skip(1).flatten());
         cut_off.sort_unstable();
         if !cut_off.is_empty() {
             Some(Cause::CutOff(cut_off.into_iter().map(|node| self.name(*node)).collect()))
-        } else if !down.is_empty() && self.refusal().is_none() {
+        } else if !down.is_empty() {
             Some(Cause::Down(down))
         } else {
             self.health().has_faults().then_some(Cause::Fault)

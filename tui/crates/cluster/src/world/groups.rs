@@ -103,9 +103,7 @@ impl World {
             && let Some(slowest) = leaders.keys().find(|group| !before.contains_key(*group))
             && let Some(since) = self.group_leaders.lost_run_ms.take()
         {
-            let gap_ms = self.now.run_ms.saturating_sub(since);
-            self.outages.groups_lead_again(gap_ms);
-            let gap = format_span_ms(gap_ms);
+            let gap = format_span_ms(self.now.run_ms.saturating_sub(since));
             self.note(Tone::Good, format!("all groups have a leader again after {gap} (slowest: {slowest})"));
         }
         self.group_leaders.known = leaders;
@@ -123,7 +121,7 @@ impl World {
         self.events.forget_group();
         (self.traffic, self.entries, self.followed, self.calls, self.repairs) = Default::default();
         self.add_journal_events();
-        self.outages.forget_group();
+        self.chronicle.take();
         for node in &mut self.nodes {
             (node.log, node.keys) = Default::default();
             if let Some((status, _)) = &mut node.status {

@@ -4,6 +4,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use raftdeck_shared::{
+    audit,
     ids::NodeId,
     wire::{JournalPage, Observation, ProblemCause, ProblemChange},
 };
@@ -24,7 +25,9 @@ const RECORDS_MAX: usize = 30_000;
 #[derive(Clone, Debug, Default)]
 pub struct Journal {
     pub(super) observations: BTreeMap<Stamp, Arc<Observation>>,
-    history: History,
+    pub(super) history: History,
+    /// False in a lesson, a recording and a simulation, and if the user may not read the journals.
+    pub(super) is_loaded: bool,
 }
 
 impl World {
@@ -38,12 +41,18 @@ impl World {
                 self.figures.add(record.at_ms, figures);
                 continue;
             }
+            // The audit log arrives as part of the journal.
+            if let Some(request) = record.observation.as_ref().filter(|o| audit::request(o).is_some()) {
+                self.witness_audit_entry(request);
+                continue;
+            }
             if let Some(change) = &record.problem {
                 self.add_problem_event(record.at_ms, node, change);
             }
             let journal = Arc::make_mut(&mut self.journal);
             journal.history.add(node.0, record);
-            self.snapshot.take();
+            journal.is_loaded = true;
+            self.chronicle.take();
             if let Some(observation) = record.observation.clone().map(Arc::new) {
                 journal.observations.insert(Stamp::of(&observation), Arc::clone(&observation));
                 if journal.observations.len() > RECORDS_MAX {
@@ -55,12 +64,9 @@ impl World {
         self.figures.expire(self.now.unix_ms);
     }
 
-    /// Returns the incidents, newest first. Returns `None` if no journal is loaded, as in a lesson or a recording.
-    pub fn incidents(&self) -> Option<&[Incident]> {
-        if self.journal.observations.is_empty() && self.figures.is_empty() {
-            return None;
-        }
-        Some(self.derived().incidents.get_or_init(|| self.journal.history.incidents(self.snapshot(), &self.problems())))
+    /// Returns the incidents, newest first.
+    pub fn incidents(&self) -> Vec<Incident> {
+        self.journal.history.incidents(self.snapshot(), &self.problems())
     }
 
     /// Adds the journal's observations of a newly selected group to the events.

@@ -5,6 +5,7 @@
 
 pub mod calls;
 pub mod checks;
+pub mod chronicle;
 pub mod clock;
 pub mod events;
 pub mod fact;
@@ -18,7 +19,6 @@ pub mod log;
 pub mod messages;
 pub mod node;
 pub mod order;
-pub mod outage;
 pub mod overview;
 pub mod partition_layout;
 mod register;
@@ -35,7 +35,7 @@ use raftdeck_scenario::action::ActionKind;
 use raftdeck_shared::{
     faults::UNTIL_HEALED,
     ids::{GroupId, Index, NodeId, Term},
-    wire::{Fault, Job, KeysSummary, ListReply, Observation, QueueStatus, Reason, Role, observation::What},
+    wire::{Job, KeysSummary, ListReply, Observation, QueueStatus, Reason, Role, observation::What},
 };
 use raftdeck_text::{format_span_ms, tone::Tone};
 use raftdeck_types::JobState;
@@ -43,6 +43,7 @@ use raftdeck_types::JobState;
 use self::{
     calls::Calls,
     checks::Checks,
+    chronicle::{Chronicle, witnessed::Witnessed},
     clock::Clock,
     events::{
         Events, Line, Stamp,
@@ -63,7 +64,6 @@ use self::{
         votes::{self, Election},
     },
     node::{Conn, Node},
-    outage::{Cause, Outages},
     partition_layout::PartitionLayout,
     work::{depth::Depth, queues::KnownQueues, story::Following, throughput::Throughput},
 };
@@ -101,8 +101,10 @@ pub struct World {
     pub calls: Calls,
     repairs: Repairs,
     recent_log_changes: RecentLogChanges,
-    pub outages: Outages,
     pub journal: Arc<Journal>,
+    witnessed: Arc<Witnessed>,
+    /// Computed on demand, and invalidated whenever its sources change.
+    chronicle: OnceLock<Arc<Chronicle>>,
     pub figures: Figures,
     pub jobs: Option<Arc<ListReply>>,
     pub job: Option<Arc<Job>>,
@@ -142,7 +144,7 @@ impl World {
     /// Shortens a node's name to at most `cells` cells, keeping it distinct from the other nodes' names.
     pub fn short_name(&self, name: &str, cells: usize) -> String {
         let all = Vec::from_iter(self.nodes.iter().map(|node| &node.name));
-        raftdeck_text::abbreviation::abbreviate(name, &all, cells, '~')
+        raftdeck_text::abbreviation::abbreviate(name, &all, cells, raftdeck_text::cells::ELLIPSIS)
     }
 
     pub fn slot_by_name(&self, word: &str) -> Option<Slot> {
@@ -313,9 +315,7 @@ impl World {
                 }
             }
             Fact::Did { text, action } => {
-                if action.is_fault() || *action == ActionKind::Change {
-                    self.outages.begin(self.now.unix_ms, text.clone());
-                }
+                self.witness_own_command(*action);
                 self.timeline.mark_action(self.now.unix_ms, *action);
                 self.following.mark(self.now.unix_ms, *action, &text.replacen("YOU ", "you ", 1));
                 self.note(Tone::You, text.clone());
@@ -327,10 +327,7 @@ impl World {
             }
             Fact::Call(id, step) => self.call_step(*id, step),
             Fact::Own(tone, text) => self.note(*tone, text.clone()),
-            Fact::Refused(text) => {
-                self.outages.refused();
-                self.note(Tone::Bad, text.clone());
-            }
+            Fact::Refused(text) => self.note(Tone::Bad, text.clone()),
             Fact::Broken(evidence) => {
                 self.checks.record_violation(evidence.clone());
                 self.timeline.mark(self.now.unix_ms, TimelineEvent::Broken);
@@ -344,9 +341,6 @@ impl World {
     }
 
     fn script(&mut self, text: &str, action: ActionKind) {
-        if action.is_fault() {
-            self.outages.begin(self.now.unix_ms, text.to_owned());
-        }
         self.timeline.mark_action(self.now.unix_ms, action);
         self.following.mark(self.now.unix_ms, action, text);
         if action == ActionKind::Comment {
@@ -446,6 +440,7 @@ impl World {
         self.track_leadership();
         self.track_partition_layout();
         self.track_fault_periods();
+        self.witness_health();
         self.track_work();
         self.track_queues();
         self.tracked_run_ms = now.run_ms;
@@ -482,6 +477,7 @@ impl World {
         self.checks.status(&status);
         self.clock.learn(status.clock.unwrap_or_default());
         self.record_entries(&status);
+        self.witness_status(&status);
         let node = &mut self.nodes[slot.0];
         // If the status has no sequence number, compare timestamps instead.
         let is_newer = |known: &&Status| match status.observation_seq {
@@ -534,6 +530,7 @@ impl World {
             self.note(Tone::Good, text);
         }
         self.record_entries(status);
+        self.witness_status(status);
     }
 
     /// Records what the log entries in a status do, and follows any new jobs among them.
@@ -551,14 +548,8 @@ impl World {
             self.checks.leader(Term(o.term), NodeId(o.node), &self.name(NodeId(o.node)));
         }
         self.timeline.observed(o);
+        self.witness(o);
         self.events.insert(Stamp::of(o), Event::of(o, false));
-    }
-
-    fn cause_of(&self, node: NodeId, started: &Fault) -> Cause {
-        match faults::cut(started) {
-            Some(peer) => Cause::Cut(self.name(node), self.name(peer)),
-            None => Cause::Other(faults::name(&self.name(node), started, &|peer| self.name(peer))),
-        }
     }
 
     fn observed(&mut self, slot: Slot, o: &Arc<Observation>) {
@@ -592,8 +583,6 @@ impl World {
                 Role::Follower | Role::Unspecified => {}
             },
             Some(What::PeerDisconnected(link)) => self.leadership.link_lost(id, NodeId(link.peer), o.at_ms),
-            Some(What::Appended(new)) if by_leader => self.outages.appended(o.at_ms, term, new.last),
-            Some(What::Committed(new)) if by_leader => self.outages.committed(o.at_ms, term, new.index),
             Some(What::Job(changed)) if by_leader => {
                 let term = self.nodes[slot.0].log.term_at(Index(changed.index));
                 if let Some(job) = term.and_then(|term| self.entries.applied(term, changed)) {
@@ -606,16 +595,13 @@ impl World {
                 self.follow_discarded(slot, Index(old.from));
                 self.nodes[slot.0].note_discard(Index(old.from), self.now);
             }
-            Some(What::FaultStarted(started)) => {
-                let cause = self.cause_of(id, started);
-                self.outages.fault(o.at_ms, cause);
-            }
             _ => {}
         }
         if self.traffic.is_slow() {
             self.recent_log_changes.add(o);
         }
         self.timeline.observed(o);
+        self.witness(o);
         self.events.insert(Stamp::of(o), Event::of(o, by_leader));
         self.apply_to_status(slot, o);
     }
@@ -655,22 +641,16 @@ impl World {
         let now = self.now;
         let slot = self.leader();
         let leader = slot.and_then(|slot| self.nodes[slot.0].last_status());
-        if leader.is_some()
-            && self.group_leaders.is_complete()
-            && self.live() >= self.members()
-            && self.faults() == (0, 0)
-        {
-            self.outages.end(now.unix_ms);
-        }
         let statuses = self.nodes.iter().filter_map(Node::live_status);
         if let Some(Change { leader, term, leaderless_ms, elected_at_ms }) =
             self.leadership.update(leader, statuses, now)
         {
-            let leaderless_ms = self.clock.span_ms(elected_at_ms.saturating_sub(leaderless_ms), elected_at_ms);
+            let lost_at_ms = elected_at_ms.saturating_sub(leaderless_ms);
+            self.witness_outage(lost_at_ms, elected_at_ms);
+            let leaderless_ms = self.clock.span_ms(lost_at_ms, elected_at_ms);
             let gap = format_span_ms(leaderless_ms);
             self.events.announce(term);
             self.leadership.takeover = Some((term, leaderless_ms));
-            self.outages.leader_changed(term, leaderless_ms, elected_at_ms);
             let group_prefix = if self.has_groups() { format!("{}: ", self.group()) } else { String::new() };
             self.note(
                 Tone::Good,

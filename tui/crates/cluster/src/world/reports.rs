@@ -11,7 +11,7 @@ use super::{
     node::{Conn, Disconnect, Node},
 };
 use crate::{
-    diagnosis::{Finding, Kind, diagnose, expired_certificate, incidents::Incident},
+    diagnosis::{Finding, Kind, diagnose, expired_certificate},
     health::Health,
     snapshot::{self, Reach, Snapshot},
 };
@@ -24,7 +24,6 @@ const SILENT_MS: u64 = 3_000;
 pub(super) struct Derived {
     snapshot: Arc<Snapshot>,
     findings: OnceLock<Vec<Finding>>,
-    pub(super) incidents: OnceLock<Vec<Incident>>,
 }
 
 impl World {
@@ -32,11 +31,11 @@ impl World {
         &self.derived().snapshot
     }
 
-    pub(super) fn derived(&self) -> &Derived {
+    fn derived(&self) -> &Derived {
         self.snapshot.get_or_init(|| {
             let reports = self.nodes.iter().map(|node| node.report(self.now));
             let snapshot = Snapshot { is_local: self.is_local, ..Snapshot::new(reports.collect(), self.group()) };
-            Derived { snapshot: Arc::new(snapshot), findings: OnceLock::new(), incidents: OnceLock::new() }
+            Derived { snapshot: Arc::new(snapshot), findings: OnceLock::new() }
         })
     }
 
@@ -55,7 +54,7 @@ impl World {
 
     /// Returns the problems, the worst first.
     pub fn problems(&self) -> Vec<Finding> {
-        let Derived { snapshot, findings, .. } = self.derived();
+        let Derived { snapshot, findings } = self.derived();
         let mut findings = findings.get_or_init(|| diagnose(snapshot)).clone();
         // A throwaway cluster in slow motion runs no workers, because their claims would fill the logs.
         if self.is_throwaway() && self.is_slow_motion() {

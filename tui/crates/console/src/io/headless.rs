@@ -89,6 +89,11 @@ impl Headless {
         self.update(run_ms, Body::Node(Slot(node), node_msg));
     }
 
+    /// Applies a page of a node's journal.
+    pub fn load_journal(&mut self, page: wire::JournalPage) {
+        self.update(self.model.now.run_ms, Body::Journal(Arc::new(page)));
+    }
+
     /// Seeks to `ms` milliseconds after the start of the recording, and pauses.
     pub fn seek(&mut self, ms: u64) {
         let first = self.model.history.span().map_or(0, |(first, _)| first.run_ms);

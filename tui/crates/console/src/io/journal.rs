@@ -1,4 +1,5 @@
-//! Loads a node's journal (its stored record of past events and metrics), and then polls it for new records.
+//! Loads a node's journal (its stored record of past events and metrics), and then polls it for new records. The
+//! node's audit log travels with it.
 
 use std::{sync::Arc, time::Duration};
 
@@ -12,15 +13,16 @@ use tokio::{
 };
 use tonic::Code;
 
-use super::streams::EventSender;
+use super::{audit::AuditReader, streams::EventSender};
 use crate::model::msg::{Body, Msg};
 
 const POLL_EVERY: Duration = Duration::from_secs(2);
-const CALL_TIMEOUT: Duration = Duration::from_secs(20);
+pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Forwards the journal to the event loop until the console exits. The caller notifies `connected` whenever a new
 /// stream from the node has delivered its first status.
 pub(super) async fn follow(channel: Channel, sender: EventSender, connected: Arc<Notify>) {
+    let mut audit = AuditReader::new(channel.clone());
     let mut client = JournalClient::new(channel);
     let mut request = JournalRequest::default();
     // Wait for the first status, which identifies the cluster and names its nodes.
@@ -29,8 +31,15 @@ pub(super) async fn follow(channel: Channel, sender: EventSender, connected: Arc
         match timeout(CALL_TIMEOUT, client.read_journal(request.clone())).await {
             Ok(Ok(reply)) => {
                 let mut page = reply.into_inner();
-                request = page.next.take().unwrap_or_default();
+                let next = page.next.take().unwrap_or_default();
+                if next.boot_id != request.boot_id {
+                    audit.expire();
+                }
+                request = next;
                 let has_more = page.more;
+                if !has_more {
+                    page.records.extend(audit.read_if_due().await);
+                }
                 if !page.records.is_empty() {
                     // The queue is closed once the console has ended.
                     let _ =

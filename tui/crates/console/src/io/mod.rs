@@ -4,6 +4,7 @@
 //! stands in for the nodes in a simulation. `headless` is a console without a terminal, and `screenshot` and `svg`
 //! write a screen to files.
 
+mod audit;
 pub(crate) mod config;
 mod editor;
 pub(crate) mod ending;

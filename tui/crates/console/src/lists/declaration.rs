@@ -143,8 +143,6 @@ pub(crate) enum ListAction {
     Follow,
     /// Opens the page of the node in the row's `node` argument.
     Node,
-    /// Shows the cluster as it was at the time in the row's `at_ms` argument.
-    Moment,
     /// Offers to run a problem's remedy command, or opens the error groups of its failed jobs.
     Remedy,
     /// Opens the picture that follows the row's job.
@@ -164,7 +162,6 @@ impl ListAction {
             | ListAction::FailedJobs
             | ListAction::Follow
             | ListAction::Node
-            | ListAction::Moment
             | ListAction::Remedy
             | ListAction::PictureOfJob
             | ListAction::Stop => None,

@@ -16,7 +16,6 @@ pub(crate) mod entries;
 pub(crate) mod errors;
 pub(crate) mod faults;
 pub(crate) mod groups;
-pub(crate) mod incidents;
 pub(crate) mod jobs;
 pub(crate) mod keys;
 pub(crate) mod leases;
@@ -40,7 +39,6 @@ pub(crate) static ALL: &[&List] = &[
     &jobs::LIST,
     &queues::LIST,
     &faults::LIST,
-    &incidents::LIST,
     &schedules::LIST,
     &limits::LIST,
     &throttled::LIST,

@@ -17,7 +17,7 @@ use super::{
 };
 
 /// Lets filters use the `cause` field. It has no column, because cause names are meant for scripts.
-pub(super) const CAUSE: Fields = &[("cause", FieldType::Any)];
+const CAUSE: Fields = &[("cause", FieldType::Any)];
 
 pub(crate) const LIST: List = List {
     name: "problems",

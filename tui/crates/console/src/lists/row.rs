@@ -5,7 +5,7 @@ use std::sync::Arc;
 use raftdeck_admin::list::Missing;
 pub(crate) use raftdeck_admin::list::row::{Row, Value, lines};
 use raftdeck_cluster::world::{events::filter::Filter, fact::Fact};
-use raftdeck_shared::wire::ListReply;
+use raftdeck_shared::wire::{ListReply, Task};
 use raftdeck_text::tone::Tone;
 
 /// A page of rows and its annotations, as returned by a list's data source.
@@ -20,6 +20,8 @@ pub struct Table {
     pub(crate) state: String,
     /// Lines to show above the rows.
     pub(crate) notes: Vec<(Tone, String)>,
+    /// The declarations behind the rows of tasks, for the submit form.
+    pub(crate) tasks: Vec<Task>,
     /// The data to save in the console's history.
     pub(crate) fact: Option<Fact>,
     /// The partial result of an unfinished search. The console continues the search while the list is visible.

@@ -1,17 +1,18 @@
 //! The tasks that workers have declared.
 
-use raftdeck_admin::workers::tasks::Tasks;
+use raftdeck_admin::workers::tasks::{Task, Tasks};
 
 use super::{
     declaration::{Arity, List, ListAction, Operation, bind},
-    source::read_resource,
+    row::Table,
+    source::{Answer, Reader},
 };
 
 pub(crate) const LIST: List = List {
     name: "tasks",
     about: "declared tasks with their options and arguments",
     view: "flow",
-    read: Some(|reader, _| Box::pin(read_resource(Tasks {}, reader))),
+    read: Some(|reader, _| Box::pin(read(reader))),
     empty: "no worker has declared a task",
     actions: &[
         bind(&["D"], "forget-task", "delete the declaration", ListAction::Apply(Operation::new("forget", Arity::Each))),
@@ -19,3 +20,9 @@ pub(crate) const LIST: List = List {
     ],
     ..List::for_resource::<Tasks>()
 };
+
+async fn read(reader: Reader) -> Answer {
+    let tasks = reader.client.tasks(reader.timeout).await?;
+    let rows = tasks.iter().map(|task| Task::of(task.clone()).row()).collect();
+    Ok(Table { rows, tasks, ..Table::default() })
+}

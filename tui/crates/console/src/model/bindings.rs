@@ -29,6 +29,8 @@ pub(crate) enum Action {
     /// Runs an action that the focused list declares.
     OnRows(ListAction),
     Heal,
+    /// Offers the remedy of the problem under the overview's cursor.
+    Fix,
     Form(&'static FormSpec),
     ShowTab,
     CloseTab,
@@ -50,6 +52,7 @@ pub(crate) enum Action {
     NextPane,
     PreviousPane,
     Go(View),
+    NextTab,
     List(&'static List),
     Open,
     Details,
@@ -133,6 +136,10 @@ pub(crate) enum When {
     /// When the cluster view's cursor is on a node. Running the action by name has the same restriction, because the
     /// cursor is not visible elsewhere.
     Node,
+    /// When the overview lists problems, with a cursor of their own.
+    Problems,
+    /// In the rest of the cluster view, for a key that the problems take over.
+    NodeWithoutProblems,
     /// In this list, and on the details page of any of its rows. Running the action by name has the same restriction.
     List(&'static List),
     /// In any list.
@@ -147,6 +154,8 @@ pub(crate) struct KeyContext {
     pub(crate) zoom: bool,
     /// The focused list, or the list whose row is open.
     pub(crate) list: Option<&'static List>,
+    /// Whether the overview lists problems.
+    pub(crate) has_problems: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -187,7 +196,15 @@ impl When {
         let lists =
             View::ALL.into_iter().flat_map(|view| view.lists().map(move |list| (view, Pane::Nodes, Some(list))));
         let others = View::ALL.into_iter().flat_map(|view| Pane::ALL.map(|pane| (view, pane, None)));
-        let mut contexts = lists.chain(others).map(|(view, focus, list)| KeyContext { view, focus, zoom: false, list });
+        let mut contexts = lists.chain(others).flat_map(|(view, focus, list)| {
+            [false, view == View::Cluster].map(|has_problems| KeyContext {
+                view,
+                focus,
+                zoom: false,
+                list,
+                has_problems,
+            })
+        });
         contexts.any(|context| self.is_active_in(context) && other.is_active_in(context))
     }
 
@@ -197,10 +214,13 @@ impl When {
             When::AwayFromPicture => context.view != View::Cluster && context.list != Some(&lists::certificates::LIST),
             When::In(view) => view == context.view,
             When::Pane(pane) => context.view == View::Cluster && pane == context.focus,
-            // A zoomed events or groups pane hides the nodes, and with them the cursor.
+            // A zoomed pane of events, groups or problems hides the nodes, and with them the cursor.
             When::Node => {
-                context.view == View::Cluster && !(context.zoom && matches!(context.focus, Pane::Events | Pane::Groups))
+                context.view == View::Cluster
+                    && !(context.zoom && matches!(context.focus, Pane::Events | Pane::Groups | Pane::Problems))
             }
+            When::Problems => context.has_problems,
+            When::NodeWithoutProblems => When::Node.is_active_in(context) && !context.has_problems,
             When::List(list) => context.list == Some(list),
             When::Lists => context.list.is_some() && context.view != View::Page,
         }
@@ -212,7 +232,7 @@ impl When {
             When::Always => "",
             When::AwayFromPicture => "other views",
             When::In(view) => view.name(),
-            When::Node => View::Cluster.name(),
+            When::Node | When::Problems | When::NodeWithoutProblems => View::Cluster.name(),
             When::Pane(pane) => pane.title(),
             When::List(list) => list.name,
             When::Lists => "lists",
@@ -251,6 +271,14 @@ const LOG: When = When::In(View::Log);
 
 /// The fixed bindings, in the order shown by the footer and the help. A key runs the first row that matches.
 const TABLE: &[Binding] = &[
+    row(
+        When::Problems,
+        "fix",
+        &["f"],
+        Action::Fix,
+        "run the command of the selected problem's remedy, after its preview",
+    )
+    .footer("fix"),
     row(NODE, "kill", &["K"], Action::OnNodes(nodes::KILL), "kill the marked nodes, or the one under the cursor")
         .footer("kill"),
     row(
@@ -300,7 +328,13 @@ const TABLE: &[Binding] = &[
     row(NODE, "transfer", &["T"], Action::OnNodes(nodes::TRANSFER), "make the node under the cursor the leader"),
     row(CLUSTER, "add", &["A"], Action::Form(&form::ADD), "add a node"),
     row(NODE, "remove", &[], Action::OnNodes(nodes::REMOVE), "remove the node under the cursor (no key: by name only)"),
-    row(NODE, "tab", &["f"], Action::ShowTab, "show the terminal tab of the node under the cursor"),
+    row(
+        When::NodeWithoutProblems,
+        "tab",
+        &["f"],
+        Action::ShowTab,
+        "show the terminal tab of the node under the cursor",
+    ),
     row(NODE, "close-tab", &["F"], Action::CloseTab, "close the terminal tab of a stopped node"),
     row(ANY, "mark", &["space"], Action::Mark, "mark a row or a node for the next command").footer("mark"),
     row(ANY, "open", &["enter"], Action::Open, "open the row or the node").footer("open"),
@@ -357,9 +391,18 @@ const TABLE: &[Binding] = &[
     row(LISTS, "pane", &["tab"], Action::NextPane, "next list of this view").footer("list"),
     row(LISTS, "previous-pane", &["shift-tab"], Action::PreviousPane, "previous list of this view"),
     row(LISTS, "zoom", &["z"], Action::Zoom, "enlarge this list, and back"),
+    row(ANY, "next-view", &["V"], Action::NextTab, "next view of this section"),
     row(ANY, "cluster", &["1"], Action::Go(View::Cluster), "the overview: problems, nodes, queues, throughput, events"),
     row(ANY, "raft-tabs", &["2"], Action::Picture, "the picture of the cluster"),
-    row(ANY, "election", &["3"], Action::Go(View::Election), "elections: who voted for whom, and why not"),
+    row(ANY, "history", &["3"], Action::Go(View::History), "what has happened: leaders, faults, commands and problems"),
+    row(ANY, "election", &[], Action::Go(View::Election), "the votes and messages of each election"),
+    row(
+        When::In(View::History),
+        "election-messages",
+        &["m"],
+        Action::Go(View::Election),
+        "the messages of the episode's election",
+    ),
     row(ANY, "jobs", &["4"], Action::Go(View::Jobs), "jobs"),
     row(ANY, "queues", &["5"], Action::Go(View::Queues), "queues with job counts"),
     row(ANY, "log", &["6"], Action::Go(View::Log), "details and log of the node under the cursor"),
@@ -379,7 +422,8 @@ const TABLE: &[Binding] = &[
         &["U"],
         Action::Go(View::Admin),
         "nodes, groups, log entries, users, tokens, certificates, audit, backups",
-    ),
+    )
+    .footer("admin"),
     row(
         ANY,
         "problems",

@@ -135,6 +135,10 @@ impl Keymap {
     /// Returns a hint that tells the operator where to go to use a binding that is not active here.
     pub(crate) fn unavailable_hint(&self, name: &str, when: When, context: KeyContext) -> String {
         match when {
+            When::NodeWithoutProblems if context.has_problems => {
+                format!("Type :{name}: its key means something else here")
+            }
+            When::NodeWithoutProblems => self.unavailable_hint(name, When::Node, context),
             When::Node if context.view == View::Cluster => {
                 format!("Press {} to end the zoom: {name} works next to the nodes", self.label("zoom"))
             }
@@ -146,6 +150,7 @@ impl Keymap {
                 format!("Press {} for {}: {name} works there", self.label(view), when.name())
             }
             When::AwayFromPicture => format!("Type :{name}: its key means something else here"),
+            When::Problems => format!("{name} works on a problem: press {}", self.label("problems")),
             When::Lists => format!("{name} works in lists"),
             When::Pane(pane) => {
                 format!("Press {} until {} is selected: {name} works there", self.label("pane"), pane.title())
@@ -233,7 +238,8 @@ fn canonical_name(name: &str) -> &str {
     match name {
         "overview" => "cluster",
         "raft" => "raft-tabs",
-        "history" | "elections" => "election",
+        "incidents" | "timeline" => "history",
+        "elections" => "election",
         name => name,
     }
 }
@@ -252,7 +258,8 @@ mod tests {
     use super::*;
     use crate::model::view::Pane;
 
-    const NODES: KeyContext = KeyContext { view: View::Cluster, focus: Pane::Nodes, zoom: false, list: None };
+    const NODES: KeyContext =
+        KeyContext { view: View::Cluster, focus: Pane::Nodes, zoom: false, list: None, has_problems: false };
 
     fn press(c: char, modifiers: KeyModifiers) -> KeyEvent {
         KeyEvent::new(KeyCode::Char(c), modifiers)

@@ -244,7 +244,13 @@ impl Model {
             }
             "state" => return JobState::ALL.map(|state| state.to_string()).into(),
             "role" => return Role::ALL.map(|role| role.to_string()).into(),
-            "handler" => self.handlers.clone(),
+            "handler" => {
+                let tasks =
+                    self.listing(&lists::tasks::LIST).feeds.get(&FeedKind::Rows).and_then(|feed| feed.answer.as_ref());
+                let jobs =
+                    tasks.into_iter().flat_map(|(_, table, _)| &table.tasks).filter_map(|task| task.job.as_ref());
+                self.handlers.iter().cloned().chain(jobs.map(|job| job.handler.clone())).collect()
+            }
             "queue" => self.live.queues().iter().map(|queue| queue.name.clone()).collect(),
             "worker" | "schedule" | "user" | "key" => Vec::new(),
             _ => return Vec::new(),

@@ -11,15 +11,19 @@
 //! - a *verb* is the declaration of a CLI command, such as `kill`;
 //! - `run_ms` is the time since the console started, in milliseconds.
 
+pub(crate) mod argument;
 pub(crate) mod bindings;
 pub(crate) mod clock;
 pub(crate) mod form;
 mod form_hints;
+mod form_task;
+pub(crate) mod history;
 pub(crate) mod keymap;
 pub(crate) mod lesson;
 pub(crate) mod listing;
 pub mod msg;
 pub(crate) mod picture;
+pub(crate) mod production;
 pub(crate) mod range;
 pub(crate) mod section;
 pub(crate) mod text_field;
@@ -163,6 +167,7 @@ pub(crate) enum Dialog {
 pub(crate) struct Browse {
     /// The selected election.
     pub(crate) election: usize,
+    pub(crate) history: history::Position,
     /// Keyed by list name.
     pub(crate) listings: BTreeMap<&'static str, Listing>,
     pub(crate) focused: BTreeMap<View, &'static List>,
@@ -223,6 +228,10 @@ pub(crate) enum Hit {
     Group(GroupId),
     Row(&'static List, String),
     Column(&'static List, usize),
+    /// The time of an episode in History.
+    Moment(u64),
+    /// One of History's ranges.
+    Zoom(usize),
 }
 
 /// What the last frame drew, and where.
@@ -246,6 +255,8 @@ pub(crate) struct Drawn {
     pub(crate) entries: Vec<(Rect, Slot, EntryId)>,
     /// The problems in the live overview, each with the time it first appeared there.
     pub(crate) problems_seen: Option<BTreeMap<String, Option<u64>>>,
+    /// The width of the lanes in History.
+    pub(crate) lane_cells: usize,
     /// The maximum scroll position of the open page.
     pub(crate) top_max: Option<usize>,
 }
@@ -388,14 +399,15 @@ impl Model {
     }
 
     pub(crate) fn key_context(&self) -> KeyContext {
-        KeyContext { view: self.view, focus: self.focus, zoom: self.zoom, list: self.list() }
+        let has_problems = self.selected_problem().is_some();
+        KeyContext { view: self.view, focus: self.focus, zoom: self.zoom, list: self.list(), has_problems }
     }
 
     /// Returns the name of what `/` filters here and its filter fields, or `None` if there is nothing to filter.
     pub(crate) fn filter_target(&self) -> Option<(&'static str, Vec<(&'static str, FieldType)>)> {
         let fields = match self.view {
             View::Cluster => events::FIELDS,
-            View::Log | View::Page => &[],
+            View::History | View::Log | View::Page => &[],
             _ => return self.list().map(|list| (list.name, list.filter_fields())),
         };
         Some((self.view.name(), fields.to_vec()))
@@ -466,7 +478,9 @@ impl Model {
     fn needs_data(&self) -> bool {
         let has_names = matches!(self.dialog, Some(Dialog::Form(_) | Dialog::Palette(_)));
         self.playback.is_none()
-            && (has_names || matches!(self.view, View::Log | View::Page) || self.view.lists().count() > 0)
+            && (has_names
+                || matches!(self.view, View::History | View::Log | View::Page)
+                || self.view.lists().count() > 0)
     }
 
     /// Returns how often to poll the key-value store, or `None` if nothing needs its keys.

@@ -5,6 +5,8 @@ use super::{Model, bindings::Action, view::View};
 #[derive(Debug, PartialEq)]
 pub(crate) struct Section {
     pub(crate) title: &'static str,
+    /// What the bar adds to the title if it has room.
+    pub(crate) more: &'static str,
     /// The name of the key binding that opens the section's first tab.
     pub(crate) binding: &'static str,
     pub(crate) tabs: &'static [Tab],
@@ -20,13 +22,24 @@ pub(crate) enum Tab {
 pub(crate) static SECTIONS: [Section; 5] = [
     Section {
         title: "Overview",
+        more: "",
         binding: "cluster",
         tabs: &[Tab::View(View::Cluster), Tab::View(View::Problems), Tab::View(View::Log), Tab::View(View::Admin)],
     },
-    Section { title: "Raft", binding: "raft-tabs", tabs: &[Tab::Picture, Tab::View(View::Keys)] },
-    Section { title: "History", binding: "election", tabs: &[Tab::View(View::Election), Tab::View(View::Faults)] },
-    Section { title: "Jobs", binding: "jobs", tabs: &[Tab::View(View::Jobs)] },
-    Section { title: "Queues", binding: "queues", tabs: &[Tab::View(View::Queues), Tab::View(View::Flow)] },
+    Section { title: "Raft", more: "", binding: "raft-tabs", tabs: &[Tab::Picture, Tab::View(View::Faults)] },
+    Section {
+        title: "History",
+        more: "",
+        binding: "history",
+        tabs: &[Tab::View(View::History), Tab::View(View::Election)],
+    },
+    Section { title: "Jobs", more: "", binding: "jobs", tabs: &[Tab::View(View::Jobs)] },
+    Section {
+        title: "Queues",
+        more: " & keys",
+        binding: "queues",
+        tabs: &[Tab::View(View::Queues), Tab::View(View::Flow), Tab::View(View::Keys)],
+    },
 ];
 
 impl Tab {
@@ -43,8 +56,8 @@ impl Tab {
             Tab::View(View::Cluster) => "overview",
             Tab::View(View::Log) => "node log",
             Tab::View(View::Keys) => "keys and locks",
+            Tab::View(View::History) => "timeline",
             Tab::View(View::Election) => "elections",
-            Tab::View(View::Faults) => "faults and incidents",
             Tab::View(View::Flow) => "schedules, limits and workers",
             _ => self.name(),
         }
@@ -55,6 +68,13 @@ impl Tab {
             Tab::View(view) => Action::Go(view),
             Tab::Picture => Action::Picture,
         }
+    }
+
+    /// Returns the tab after this one in its section, wrapping around.
+    pub(crate) fn next(self) -> Tab {
+        let tabs = self.section().tabs;
+        let index = tabs.iter().position(|tab| *tab == self).unwrap_or_default();
+        tabs[(index + 1) % tabs.len()]
     }
 
     pub(crate) fn section(self) -> &'static Section {

@@ -8,6 +8,8 @@ use crate::lists::{self, declaration::List};
 pub(crate) enum View {
     #[default]
     Cluster,
+    History,
+    /// The votes and messages of one election.
     Election,
     Jobs,
     Queues,
@@ -27,9 +29,9 @@ pub(crate) enum View {
 
 impl View {
     /// All views except `Page`, in the order of their keys.
-    pub(crate) const ALL: [View; 10] = [
+    pub(crate) const ALL: [View; 11] = [
         View::Cluster,
-        View::Election,
+        View::History,
         View::Jobs,
         View::Queues,
         View::Log,
@@ -38,6 +40,7 @@ impl View {
         View::Keys,
         View::Admin,
         View::Problems,
+        View::Election,
     ];
 
     pub(crate) fn name(self) -> &'static str {
@@ -57,6 +60,8 @@ impl View {
 pub(crate) enum Pane {
     #[default]
     Nodes,
+    /// Only in the overview of a cluster without fault injection.
+    Problems,
     Logs,
     Links,
     Events,
@@ -65,18 +70,18 @@ pub(crate) enum Pane {
 }
 
 impl Pane {
-    pub(crate) const ALL: [Pane; 5] = [Pane::Nodes, Pane::Logs, Pane::Links, Pane::Events, Pane::Groups];
+    pub(crate) const ALL: [Pane; 6] =
+        [Pane::Nodes, Pane::Problems, Pane::Logs, Pane::Links, Pane::Events, Pane::Groups];
 
     /// Returns the pane `by` places after this one, wrapping around.
-    pub(crate) fn cycled(self, by: isize, has_groups: bool) -> Pane {
-        // `Groups` is the last pane, so reducing the count skips it.
-        let count = Pane::ALL.len() - usize::from(!has_groups);
-        Pane::ALL[(self as usize + count).saturating_add_signed(by) % count]
+    pub(crate) fn cycled(self, by: isize) -> Pane {
+        Pane::ALL[(self as usize + Pane::ALL.len()).saturating_add_signed(by) % Pane::ALL.len()]
     }
 
     pub(crate) fn title(self) -> &'static str {
         match self {
             Pane::Nodes => "Nodes",
+            Pane::Problems => "Problems",
             Pane::Logs => "Logs",
             Pane::Links => "Links",
             Pane::Events => "Events",

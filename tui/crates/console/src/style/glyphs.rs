@@ -56,6 +56,7 @@ pub struct Glyphs {
     /// A job that is not due yet, and one that will not run.
     pub later: &'static str,
     pub dropped: &'static str,
+    pub candidate: &'static str,
 }
 
 pub const UNICODE: Glyphs = Glyphs {
@@ -101,6 +102,7 @@ pub const UNICODE: Glyphs = Glyphs {
     unequal: "≠",
     later: "◌",
     dropped: "−",
+    candidate: "◆",
 };
 
 pub const ASCII: Glyphs = Glyphs {
@@ -145,6 +147,7 @@ pub const ASCII: Glyphs = Glyphs {
     unequal: "!",
     later: ".",
     dropped: "-",
+    candidate: "?",
     border: ASCII_BORDER,
 };
 

@@ -6,17 +6,21 @@
 //! Invariant: the result of [`clean`] has only characters that take one or two cells, and at most [`CHARS_MAX`] of them.
 
 pub use raftdeck_text::cells::{CHARS_MAX, clean, natural_sort_key, width};
-use raftdeck_text::{abbreviation::abbreviate, cells, format_span_ms};
+use raftdeck_text::{
+    abbreviation::abbreviate,
+    cells::{self, ELLIPSIS},
+    format_span_ms,
+};
 
 /// Pads text to `cells` cells, aligned to the right if `align_right` is set. Longer text is truncated and ends with
-/// `~`.
+/// an ellipsis.
 pub fn fit(text: &str, cells: usize, align_right: bool) -> String {
-    cells::fit(text, cells, align_right, '~')
+    cells::fit(text, cells, align_right, ELLIPSIS)
 }
 
 /// Like [`fit`], but abbreviates a name so that it stays distinct from `others`.
 pub fn fit_name(name: &str, others: &[impl AsRef<str>], cells: usize, align_right: bool) -> String {
-    fit(&abbreviate(name, others, cells, '~'), cells, align_right)
+    fit(&abbreviate(name, others, cells, ELLIPSIS), cells, align_right)
 }
 
 /// Like [`fit`], but does not pad.
@@ -127,7 +131,7 @@ mod tests {
     fn fit_pads_or_cuts_to_the_exact_width() {
         assert_eq!(fit("n1", 4, false), "n1  ");
         assert_eq!(fit("n1", 4, true), "  n1");
-        assert_eq!(fit("follower", 5, false), "foll~");
+        assert_eq!(fit("follower", 5, false), "foll…");
         assert_eq!(width(&fit("日本語", 4, false)), 4);
         assert_eq!(fit("abc", 0, false), "");
     }
@@ -137,7 +141,7 @@ mod tests {
         let text = "n3 failed to hand leadership over to n2: timed out";
         assert_eq!(shorten(text, 60), text);
         for cells in 1..text.len() {
-            assert_eq!(shorten(text, cells), format!("{}~", &text[..cells - 1]));
+            assert_eq!(shorten(text, cells), format!("{}…", &text[..cells - 1]));
         }
     }
 

@@ -14,7 +14,7 @@ use raftdeck_look::{
     palette::{self, BASIC_TERMS, Palette, term_place},
     terminal::{self, Colours},
 };
-use raftdeck_text::zone::Zone;
+use raftdeck_text::{cells::ELLIPSIS, zone::Zone};
 use ratatui::{
     buffer::Buffer,
     style::{Color, Modifier, Style},
@@ -131,9 +131,14 @@ impl Skin {
         self.palette().is_some()
     }
 
-    /// Post-processes a frame in a painted theme: fills in the default colours, and converts RGB colours to the
-    /// 256-colour palette if the terminal needs that.
+    /// Post-processes a frame. With ASCII glyphs, `~` replaces the ellipsis. In a painted theme, fills in the default
+    /// colours, and converts RGB colours to the 256-colour palette if the terminal needs that.
     pub fn finish(&self, frame: &mut Buffer) {
+        if !self.glyphs.has_blocks {
+            for cell in frame.content.iter_mut().filter(|cell| cell.symbol().starts_with(ELLIPSIS)) {
+                cell.set_char('~');
+            }
+        }
         let Some(palette) = self.palette() else { return };
         let reduce = |wanted: Color, otherwise: Rgb| match (wanted, self.colours) {
             (Color::Reset, Colours::True) => color(otherwise),

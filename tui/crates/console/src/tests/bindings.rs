@@ -153,7 +153,7 @@ fn the_submit_form_completes_handler_names() {
     console.keys("s");
     assert_eq!(console.press(KeyCode::Enter), []);
     let Some(Dialog::Form(form)) = &console.model.dialog else { panic!("the form was closed") };
-    assert_eq!(form.error, "fill in: handler");
+    assert_eq!(form.field_errors(&console.model.verbs)[0].as_deref(), Some("must be filled in"));
 }
 
 #[test]
@@ -198,7 +198,7 @@ fn tab_cycles_through_the_panes() {
         seen.push(console.model.focus);
         console.press(KeyCode::Tab);
     }
-    assert_eq!(seen, Pane::ALL[..4]);
+    assert_eq!(seen, [Pane::Nodes, Pane::Logs, Pane::Links, Pane::Events]);
     console.press(KeyCode::BackTab);
     assert_eq!(console.model.focus, Pane::Events);
 }
@@ -341,7 +341,7 @@ fn esc_goes_back_through_the_views() {
         console.press(KeyCode::Esc);
         views.push(console.model.view);
     }
-    assert_eq!(views, [View::Queues, View::Cluster, View::Election, View::Cluster]);
+    assert_eq!(views, [View::Queues, View::Cluster, View::History, View::Cluster]);
     console.keys("16/n1");
     console.press(KeyCode::Enter);
     console.press(KeyCode::Esc);
@@ -427,23 +427,6 @@ fn marked_jobs_are_cancelled_together_after_a_confirmation() {
     assert_eq!(console.model.view, View::Page);
     console.press(KeyCode::Esc);
     assert_eq!(console.model.view, View::Jobs);
-}
-
-#[test]
-fn enter_on_an_incident_goes_to_its_time() {
-    let mut console = TestConsole::healthy();
-    console.run_ms = 2_000;
-    console.tell(Body::Tick);
-    console.model.add_fact(raftdeck_cluster::world::fact::Fact::Did {
-        text: "YOU remove n5".into(),
-        action: raftdeck_admin::command::ActionKind::Change,
-    });
-    console.run_ms = 9_000;
-    console.tell(Body::Tick);
-    console.status(status(2));
-    console.keys("7");
-    console.press(KeyCode::Enter);
-    assert_eq!((console.model.view, console.model.shown().now.run_ms), (View::Cluster, 2_000));
 }
 
 /// A screen that is too small does not show dialogs, so a key could confirm a kill unseen.

@@ -159,26 +159,34 @@ fn a_command_on_a_node_needs_a_visible_cursor() {
 fn a_form_names_its_first_error() {
     let mut console = TestConsole::healthy();
     for (keys, down, typed, wrong) in [
-        ("W", 2, "", "fill in at least one of delay, jitter, loss, duplicate, reorder"),
-        ("W", 1, "-5ms", "delay: \"-5ms\" must not begin with -"),
+        ("W", 0, "n2", "fill in at least one of delay, jitter, loss, duplicate, reorder"),
+        ("W", 0, "n2\t-5ms", "delay: must not begin with -"),
         ("D", 1, "", "fill in one of stall, full, low, fail fsync"),
-        ("C", 1, "", "fill in: offset"),
+        ("C", 1, "", "offset: must be filled in"),
         ("C", 0, "-5s", ""),
         ("P", 1, "", ""),
-        ("P", 1, "s", "invalid value 's' for '--for <DURATION>'"),
-        ("W", 1, "5ms", "fill in: to"),
-        ("A", 1, "", "fill in: name"),
-        ("D", 0, "50", "invalid value '50' for '--stall <DURATION>'"),
+        ("P", 1, "s", "for: expected"),
+        ("W", 1, "5ms", "to: must be filled in"),
+        ("A", 1, "", "name: must be filled in"),
+        ("D", 0, "50", "stall: expected"),
         ("D", 0, "50s", ""),
-        ("C", 0, "soon", "invalid value 'soon' for '--offset <[-]DURATION>'"),
+        ("C", 0, "soon", "offset: expected"),
     ] {
         console.model.dialog = None;
         console.keys(keys);
         (0..down).for_each(|_| drop(console.press(KeyCode::Down)));
-        console.keys(typed);
+        for key in typed.chars() {
+            console.press(if key == '\t' { KeyCode::Down } else { KeyCode::Char(key) });
+        }
         console.press(KeyCode::Enter);
         match &console.model.dialog {
-            Some(Dialog::Form(form)) => assert!(form.error.starts_with(wrong) && !wrong.is_empty(), "{}", form.error),
+            Some(Dialog::Form(form)) => {
+                let error = match &form.field_errors(&console.model.verbs)[form.focused] {
+                    Some(error) => format!("{}: {error}", form.entries[form.focused].label),
+                    None => form.error.clone(),
+                };
+                assert!(error.starts_with(wrong) && !wrong.is_empty(), "{error}");
+            }
             Some(Dialog::Confirm(_)) => assert_eq!(wrong, "", "{keys} {typed}"),
             other => panic!("{other:?}"),
         }
@@ -353,10 +361,9 @@ fn healing_a_listed_cut_heals_both_of_its_ends() {
     console.press(KeyCode::Down);
     assert_eq!(console.keys("e"), [run(1, "heal n2:2 n4:12")], "the link n2 - n4");
     assert_eq!(console.model.shell_command, "raftdeck heal n2:2 n4:12");
-    console.press(KeyCode::Tab);
-    assert_eq!(console.keys("e"), []);
-    assert_eq!(toast(&console), "Press 7 for faults: heal-one works there");
     assert_eq!(console.model.view, View::Faults);
+    assert_eq!(console.keys("3e"), []);
+    assert!(toast(&console).ends_with("works there"), "{}", toast(&console));
 }
 
 #[test]
@@ -484,7 +491,7 @@ fn marked_jobs_are_retried_after_a_confirmation() {
     assert_eq!(console.confirmed("jjj  r"), [run(4, "retry 308 309")]);
     assert!(console.model.listing(&lists::jobs::LIST).marks.is_empty());
     assert_eq!(console.model.shell_command, "raftdeck retry 308 309");
-    assert_eq!(console.model.live.outages.newest().count(), 0, "the command is no fault");
+    assert!(console.model.live.chronicle().outages.is_empty(), "the command is no fault");
     // `c` cancels the open job.
     console.press(KeyCode::Enter);
     assert_eq!(console.confirmed("c"), [run(6, &format!("cancel {}", console.cursor()))]);
@@ -552,7 +559,7 @@ fn the_queue_under_the_cursor_is_paused_and_resumed_after_a_confirmation() {
     assert!(commands.iter().all(|command| command.verb.name == "pause"), "a paused queue among others stays paused");
     console.press(KeyCode::Esc);
     assert_eq!(console.confirmed("aP"), [run(5, "resume mail")]);
-    assert_eq!(console.model.live.outages.newest().count(), 0, "the command is no fault");
+    assert!(console.model.live.chronicle().outages.is_empty(), "the command is no fault");
 }
 
 #[test]

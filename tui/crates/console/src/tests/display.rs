@@ -77,7 +77,7 @@ fn a_silent_node_is_not_shown_as_live() {
         "{}",
         row(&console, " n4 ")
     );
-    assert_eq!(console.model.live.outages.newest().count(), 0, "a short silence is no outage");
+    assert!(console.model.live.chronicle().episodes.is_empty(), "a short silence is no episode");
     console.node(4, NodeMsg::Silent { since_run_ms: 8_400 });
     console.status(status(4));
     assert!(row(&console, " n4 ").contains("in sync"), "a status ends the silence");

@@ -26,7 +26,7 @@ fn each_view_keeps_its_key_and_is_a_tab_of_one_section() {
         console.press(KeyCode::Char(key));
         assert_eq!(console.model.tab(), Tab::View(view));
         assert_eq!(SECTIONS.iter().filter(|section| section.tabs.contains(&Tab::View(view))).count(), 1);
-        assert!(console.draw(80, 24).contains(" 1 Overview  2 Raft  3 History  4 Jobs  5 Queues  "));
+        assert!(console.draw(80, 24).contains(" 1 Overview  2 Raft  3 History  4 Jobs  5 Queues & keys "));
 
         console.keys("v");
         assert_eq!(console.model.tab(), Tab::Picture, "from {view:?}");
@@ -34,6 +34,28 @@ fn each_view_keeps_its_key_and_is_a_tab_of_one_section() {
         assert!(console.model.is_overview());
         console.keys("2");
         assert_eq!(console.model.tab(), Tab::Picture);
+    }
+}
+
+#[test]
+fn every_view_is_reached_with_the_keys_that_the_bar_shows() {
+    let mut console = TestConsole::healthy();
+    let mut reached = Vec::new();
+    for (key, section) in ('1'..).zip(&SECTIONS) {
+        assert!(console.draw(80, 24).contains(&format!(" {key} {}", section.title)));
+        console.press(KeyCode::Char(key));
+        for tab in section.tabs {
+            assert_eq!(console.model.tab(), *tab);
+            reached.push(*tab);
+            assert_eq!(console.draw(80, 24).contains("V views"), section.tabs.len() > 1, "{tab:?}");
+            console.keys("V");
+        }
+        assert_eq!(console.model.tab(), section.tabs[0]);
+    }
+    assert!(View::ALL.into_iter().all(|view| reached.contains(&Tab::View(view))));
+    for tab in reached {
+        console.enter(tab.name());
+        assert_eq!(console.model.tab(), tab);
     }
 }
 

@@ -60,7 +60,7 @@ fn down(ms: std::ops::Range<u64>) -> JournalRecord {
 }
 
 fn incidents(console: &TestConsole) -> Vec<String> {
-    let all = console.model.live.incidents().unwrap();
+    let all = console.model.live.incidents();
     let lines = all.iter().map(|one| {
         let ms = one.since_ms() - START_MS..one.until_ms().unwrap() - START_MS;
         format!("{} {} {ms:?}", one.finding.object, one.finding.kind.name())
@@ -112,6 +112,15 @@ fn a_slow_transfer_is_no_outage() {
 }
 
 #[test]
+fn an_election_after_a_timeout_is_an_outage_although_a_voter_takes_it_for_a_transfer() {
+    let mut console = TestConsole::healthy();
+    let cause = wire::Cause { reason: wire::Reason::PreVoteWon.into(), ..Default::default() };
+    load(&mut console, 2, vec![observed(1_990, role(wire::Role::Candidate, Some(cause))), gap(1_000..2_000)]);
+    load(&mut console, 3, vec![gap_with(1_000..2_000, |gap| gap.transfer = Some(true))]);
+    assert_eq!(incidents(&console), ["cluster no_leader 1000..2000"]);
+}
+
+#[test]
 fn the_journal_of_the_last_release_shows_its_outages_but_not_its_transfers() {
     let mut console = TestConsole::healthy();
     let unmarked = |ms, term| gap_with(ms, |gap| (gap.transfer, gap.term_after) = (None, term));
@@ -138,7 +147,7 @@ fn the_problem_of_a_queue_ends_when_the_first_node_knows_it() {
     );
     again.problem.as_mut().unwrap().ended = false;
     load(&mut console, 2, vec![again]);
-    assert_eq!(console.model.live.incidents().unwrap()[0].until_ms(), None, "it has come back with the same start");
+    assert_eq!(console.model.live.incidents()[0].until_ms(), None, "it has come back with the same start");
 }
 
 #[test]
@@ -171,7 +180,7 @@ fn what_only_the_console_has_lost_is_no_incident() {
     load(&mut console, 1, Vec::new());
     console.lose(5);
     assert!(incidents(&console).is_empty());
-    assert_eq!(console.model.live.outages.newest().count(), 0);
+    assert!(console.model.live.chronicle().episodes.iter().all(|episode| !episode.cause.contains("n5")));
 }
 
 #[test]

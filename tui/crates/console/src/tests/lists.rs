@@ -112,7 +112,7 @@ fn a_list_is_filtered_and_sorted_and_its_marked_rows_get_a_command_each() {
     console.enter("filter available<100");
     assert_eq!(ids(&console), ["mail", "-odd"]);
     assert_eq!(console.confirmed("aP"), [run(2, "pause -- -odd"), run(3, "pause mail")]);
-    console.keys("3/");
+    console.keys("3m/");
     assert_eq!((toast(&console), console.model.dialog.is_none()), ("this view has nothing to filter", true));
 }
 
@@ -429,7 +429,7 @@ fn a_job_is_told_by_its_error_its_attempts_and_its_payload() {
 fn a_click_on_a_chip_shows_the_jobs_in_its_state() {
     let mut console = TestConsole::healthy();
     console.keys("4");
-    click(&mut console, "  available  ");
+    click(&mut console, " available ");
     assert_eq!(console.model.filter().unwrap().query.states(), [raftdeck_types::JobState::Available]);
     click(&mut console, " all ");
     assert!(console.model.filter().is_none());
@@ -447,4 +447,25 @@ fn each_option_of_a_form_has_a_hint_that_fits_its_field() {
         }
     }
     assert_eq!(wrong, [""; 0]);
+}
+
+#[test]
+fn the_chips_keep_their_places_while_their_numbers_change() {
+    for (width, height) in [(80, 24), (120, 40)] {
+        let names = [(0, 0), (7, 0), (123_456_789, 0), (7, 3)].map(|(available, blocked)| {
+            let mut console = TestConsole::healthy();
+            let jobs = |state| match state {
+                raftdeck_types::JobState::Available => available,
+                raftdeck_types::JobState::Blocked if width > 80 => blocked,
+                _ => 0,
+            };
+            let queues = vec![wire::QueueStatus::new("default".into(), false, jobs)];
+            console.status(wire::NodeStatus { queues, ..super::fixture::status(2) });
+            console.keys("4");
+            let screen = console.draw(width, height);
+            let (before, _) = screen.lines().find_map(|row| row.split_once("discarded")).unwrap();
+            before.to_owned()
+        });
+        assert!(names.iter().all(|row| *row == names[0]), "{names:#?}");
+    }
 }

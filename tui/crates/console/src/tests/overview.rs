@@ -251,7 +251,7 @@ fn a_removed_node_is_shown_as_gone_and_not_as_down() {
     assert!(row.contains("gone") && row.contains("left the cluster") && !row.contains("down"), "{screen}");
     assert!(screen.lines().next().is_some_and(|l| l.contains("● LIVE as of")), "all members are live: {screen}");
     assert!(console.model.tick_interval().is_none(), "the console waits for no node");
-    assert_eq!(console.model.live.outages.newest().count(), 0, "a removal is no outage");
+    assert!(console.model.live.chronicle().episodes.is_empty(), "a removal is no outage");
     // A member that cannot be reached is down.
     console.lose(4);
     let events = console.model.live.filtered_events(false, None).into_iter().map(|l| l.text).collect::<Vec<_>>();

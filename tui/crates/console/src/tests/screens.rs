@@ -185,8 +185,14 @@ fn dialogs() {
 }
 
 /// The views that have a snapshot for each state of the cluster, with their keys.
-const VIEWS: [(&str, View); 5] =
-    [("3", View::Election), ("4", View::Jobs), ("5", View::Queues), ("6", View::Log), ("7", View::Faults)];
+const VIEWS: [(&str, View); 6] = [
+    ("3", View::History),
+    ("3m", View::Election),
+    ("4", View::Jobs),
+    ("5", View::Queues),
+    ("6", View::Log),
+    ("7", View::Faults),
+];
 
 /// Opens a view and answers its requests.
 fn with_view(mut console: TestConsole, key: &str) -> TestConsole {
@@ -257,7 +263,7 @@ fn views() {
         console.keys(" j ");
         console
     }));
-    consoles.push(("election of fifty".into(), with_view(with_election(fifty()), "3")));
+    consoles.push(("election of fifty".into(), with_view(with_election(fifty()), "3m")));
     consoles.push(("job with payload and history".into(), {
         let mut console = with_view(TestConsole::healthy(), "4");
         console.press(KeyCode::Enter);

@@ -3,7 +3,9 @@
 use raftdeck_cluster::{history::simulation::Stop, world::fact::Slot};
 use raftdeck_text::tone::Tone;
 
-use super::{clock, commands, copy, groups, job, leaving, navigation, picture, playback, register, rows, targets};
+use super::{
+    clock, commands, copy, groups, history, job, leaving, navigation, picture, playback, register, rows, targets,
+};
 use crate::{
     lists,
     model::{
@@ -22,10 +24,11 @@ const PAGE: isize = 10;
 
 /// Runs an action that was chosen by name. An action that needs a cursor is refused if that cursor is not on screen.
 pub(crate) fn run_by_name(model: &mut Model, binding: &Binding) -> Vec<Effect> {
-    if matches!(binding.when, When::Node | When::List(_) | When::Lists)
-        && !binding.when.is_active_in(model.key_context())
+    let when = if binding.when == When::NodeWithoutProblems { When::Node } else { binding.when };
+    if matches!(when, When::Node | When::Problems | When::List(_) | When::Lists)
+        && !when.is_active_in(model.key_context())
     {
-        show_unavailable_hint(model, binding.name, binding.when);
+        show_unavailable_hint(model, binding.name, when);
         return Vec::new();
     }
     // If a list has the same name as the view, focus that list rather than just opening the view.
@@ -73,6 +76,9 @@ fn perform(model: &mut Model, action: Action) -> Result<Vec<Effect>, String> {
             return Ok(Vec::new());
         }
     }
+    if model.view == View::History && history::handle(model, action)? {
+        return Ok(Vec::new());
+    }
     match action {
         Action::Quit => return Ok(leaving::quit(model)),
         Action::Suspend => return Ok(vec![Effect::Suspend]),
@@ -87,6 +93,10 @@ fn perform(model: &mut Model, action: Action) -> Result<Vec<Effect>, String> {
         }
 
         Action::Heal => return commands::confirm_or_start_words(model, &["heal"]),
+        Action::Fix => {
+            let finding = model.selected_problem().ok_or("this problem has ended")?;
+            return rows::follow_remedy(model, &finding);
+        }
         Action::ShowTab => return commands::terminal_tab(model, false),
         Action::CloseTab => return commands::terminal_tab(model, true),
         Action::StageJob => return job::stage(model),
@@ -110,6 +120,11 @@ fn perform(model: &mut Model, action: Action) -> Result<Vec<Effect>, String> {
         }
         Action::Go(View::Cluster) => picture::open_overview(model),
         Action::Picture => picture::open(model),
+        Action::NextTab => return perform(model, model.tab().next().action()),
+        Action::Go(View::Election) if model.view == View::History => {
+            history::select_election(model);
+            navigation::open_view(model, View::Election);
+        }
         Action::Go(view) => navigation::open_view(model, view),
         Action::List(list) => rows::show(model, list),
         Action::Open => return navigation::open(model),

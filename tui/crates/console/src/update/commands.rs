@@ -35,6 +35,7 @@ use crate::{
         Button, Confirm, Dialog, Model, Pending, Source,
         form::{self, Form},
         msg::{CommandId, Effect},
+        text_field::Field,
         view::View,
     },
 };
@@ -458,15 +459,16 @@ pub(crate) fn submit_sample(model: &mut Model) -> Result<Vec<Effect>, String> {
 /// Opens the submit form for the selected node. Enter alone submits a default job that any cluster can run.
 pub(crate) fn open_submit_to_node(model: &mut Model) -> Result<(), String> {
     let node = only("submit", &targets::nodes(model))?.name.clone();
-    // Keep what the operator has typed, except for the node.
-    let draft = model.draft.take_if(|form| *form.spec == form::SUBMIT);
-    let typed = |field: &str| {
-        let entry = draft.as_ref()?.entries.iter().find(|entry| entry.label.replace(' ', "-") == field)?;
-        Some(entry.value())
-    };
     open_form(model, &form::SUBMIT, |field| match field {
         "node" => Some(node.clone()),
-        "handler" => typed(field).or_else(|| Some("echo".into())),
-        _ => typed(field),
-    })
+        "handler" => Some("echo".into()),
+        _ => None,
+    })?;
+    // A draft keeps what the operator has typed, except for the node.
+    if let Some(Dialog::Form(form)) = &mut model.dialog
+        && let Some(index) = form.position("node")
+    {
+        form.entries[index].text = Field::new(&node);
+    }
+    Ok(())
 }

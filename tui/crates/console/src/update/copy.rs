@@ -34,6 +34,10 @@ fn text_to_copy(model: &Model) -> Option<String> {
         _ if model.list().is_some() => {
             Some(Vec::from_iter(targets::rows(model).ok()?.iter().map(|row| row_text(model, row))).join("\n"))
         }
+        (_, View::History) => model.history_view().episode().map(|episode| {
+            let at = model.skin.zone.full(episode.at_ms, model.live.now.unix_ms);
+            format!("{at}: {} -> {}", episode.cause.replacen("YOU ", "You ", 1), episode.outcome)
+        }),
         (_, View::Log) => log.selected_line.and_then(|index| log.lines.get(index).cloned()),
         _ if !model.shell_command.is_empty() => Some(model.shell_command.clone()),
         _ => model.shown().node(Slot(model.cursor)).map(|node| format!("{} {}", node.name, node.api)),

@@ -13,7 +13,7 @@ use raftdeck_text::tone::Tone;
 use super::{clock, commands, copy, leaving, navigation, palette};
 use crate::model::{
     Button, Confirm, Dialog, Model,
-    form::Form,
+    form::{Form, SUBMIT},
     msg::Effect,
     text_field::{BYTES_MAX, Field},
 };
@@ -204,23 +204,50 @@ impl Confirm {
     }
 }
 
+/// Runs the form's command. If a field has an error, moves the focus there instead.
+fn submit_form(model: &mut Model, mut form: Form) -> Vec<Effect> {
+    form.error.clear();
+    if let Some(index) = form.field_errors(&model.verbs).iter().position(Option::is_some) {
+        form.focused = index;
+        form.is_checked = true;
+    } else {
+        let command = form.command(&model.verbs);
+        match command.and_then(|command| commands::confirm_or_start(model, vec![command], Some(form.clone()))) {
+            Ok(effects) => return effects,
+            Err(why) => form.error = why,
+        }
+    }
+    model.dialog = Some(Dialog::Form(form));
+    Vec::new()
+}
+
+/// Gives an open submit form the boxes of the task that it names.
+pub(super) fn fit_form_to_task(model: &mut Model) {
+    let Some(Dialog::Form(form)) = &model.dialog else { return };
+    let task = model.task_of(form);
+    if *form.spec != SUBMIT || task == form.task.as_ref() {
+        return;
+    }
+    let task = task.cloned();
+    if let Some(Dialog::Form(form)) = &mut model.dialog {
+        form.fit_to(task, &model.verbs);
+    }
+}
+
 fn form_key(model: &mut Model, mut form: Form, key: &KeyEvent) -> Vec<Effect> {
+    form.is_checked = false;
     let count = form.entries.len();
+    let has_arguments = form.has_arguments();
     let names = model.names(&form.entries[form.focused].kind);
     let entry = &mut form.entries[form.focused];
     match (key.code, entry.completion(&names)) {
-        (KeyCode::Enter, _) => {
-            let result = form
-                .command(&model.verbs)
-                .and_then(|command| commands::confirm_or_start(model, vec![command], Some(form.clone())));
-            match result {
-                Ok(effects) => return effects,
-                Err(why) => form.error = why,
-            }
-        }
+        (KeyCode::Enter, _) => return submit_form(model, form),
         // Ctrl-O opens a payload or value in the external editor.
-        (KeyCode::Char('o'), _) if key.modifiers == KeyModifiers::CONTROL && entry.is_verbatim => {
-            let text = entry.value();
+        (KeyCode::Char('o'), _) if key.modifiers == KeyModifiers::CONTROL && (entry.is_verbatim || has_arguments) => {
+            if has_arguments {
+                form.edit_as_json();
+            }
+            let text = form.entries[form.focused].value();
             model.dialog = Some(Dialog::Form(form));
             return vec![Effect::Edit(text)];
         }

@@ -83,12 +83,13 @@ fn stop_hidden_searches(model: &mut Model) {
 /// Requests the names used for completion while the operator types, and the queue counts used to preview a remedy.
 pub(crate) fn request_names(model: &mut Model) -> Vec<Effect> {
     let is_typing = matches!(model.dialog, Some(Dialog::Form(_) | Dialog::Palette(_))) && model.is_live();
-    if model.view == View::Problems && model.is_live() && !is_typing {
+    let offers_remedies = model.view == View::Problems || model.selected_problem().is_some();
+    if offers_remedies && model.is_live() && !is_typing {
         return Vec::from_iter(request_if_due(model, &lists::queues::LIST, FeedKind::Rows, COUNT_EVERY_MS));
     }
     let mut effects = Vec::new();
     if is_typing {
-        for list in [&lists::queues::LIST, &lists::workers::LIST, &lists::schedules::LIST] {
+        for list in [&lists::queues::LIST, &lists::workers::LIST, &lists::schedules::LIST, &lists::tasks::LIST] {
             effects.extend(request_if_due(model, list, FeedKind::Rows, COUNT_EVERY_MS));
         }
     }

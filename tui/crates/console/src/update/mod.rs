@@ -9,6 +9,7 @@ pub(crate) mod dialog;
 pub(crate) mod feeds;
 pub(crate) mod fuzzy;
 pub(crate) mod groups;
+mod history;
 pub(crate) mod job;
 pub(crate) mod leaving;
 pub(crate) mod lesson;
@@ -35,7 +36,7 @@ use crate::model::{
     is_too_small,
     keymap::{self, BoundKeys},
     msg::{Body, CommandId, Effect, Msg},
-    view::View,
+    view::{Pane, View},
 };
 
 /// Terminals report a held key as repeated presses. The first repeat follows within this time, and the others sooner.
@@ -51,6 +52,9 @@ pub(crate) fn update(model: &mut Model, msg: Msg) -> Vec<Effect> {
     let is_lookup_reply = matches!(msg.body, Body::Bound(..));
     let mut effects = dispatch(model, msg);
     model.is_replay_shown &= model.playback.is_some();
+    if model.focus == Pane::Problems && model.view == View::Cluster && model.selected_problem().is_none() {
+        model.focus = Pane::Nodes;
+    }
     // Stop work that is no longer wanted: the lookup for a confirmation that was closed, and a streaming command whose
     // page was left.
     if !is_lookup_reply && commands::pending_lookup(model) != lookup {
@@ -64,6 +68,7 @@ pub(crate) fn update(model: &mut Model, msg: Msg) -> Vec<Effect> {
     // for this.
     if !is_from_cluster {
         rows::update_cursors(model);
+        dialog::fit_form_to_task(model);
         effects.extend(clock::sync_nodes(model));
         effects.extend(feeds::request(model));
         effects.extend(job::request(model));
@@ -243,8 +248,12 @@ fn key(model: &mut Model, event: &KeyEvent) -> Vec<Effect> {
         return if is_held && acts_once { Vec::new() } else { run_action(model, action) };
     }
     // The key is not bound here, so tell the operator where it is. Prefer a binding in this view, then one for nodes.
-    let relevance_rank =
-        |row: &&BoundKeys| (!row.binding.when.overlaps(When::In(context.view)), row.binding.when != When::Node);
+    let relevance_rank = |row: &&BoundKeys| {
+        (
+            !row.binding.when.overlaps(When::In(context.view)),
+            !matches!(row.binding.when, When::Node | When::NodeWithoutProblems),
+        )
+    };
     if let Some(binding) = model.keys.bindings_of(event).min_by_key(relevance_rank).map(|row| row.binding) {
         show_unavailable_hint(model, binding.name, binding.when);
     }

@@ -36,6 +36,12 @@ pub(crate) fn click(model: &mut Model, column: u16, row: u16) -> Vec<Effect> {
             let selected = groups::select(model, group).map(|()| Vec::new());
             return commands::effects_or_warn(model, selected);
         }
+        Some(Hit::Row(list, id)) if model.is_production_overview() => {
+            let before = model.listing_mut(list).cursor.replace(id.clone());
+            if before == Some(id) && was_focused {
+                return run_action(model, Action::Open);
+            }
+        }
         Some(Hit::Row(list, id)) => {
             let is_selected = model.list() == Some(list) && model.listing(list).cursor.as_ref() == Some(&id);
             rows::show(model, list);
@@ -48,6 +54,11 @@ pub(crate) fn click(model: &mut Model, column: u16, row: u16) -> Vec<Effect> {
             model.listing_mut(list).is_reversed ^= true;
         }
         Some(Hit::Column(list, column)) => rows::sort(model, list, Some(column)),
+        Some(Hit::Moment(at_ms)) if model.browse.history.cursor_ms == Some(at_ms) => {
+            return run_action(model, Action::Open);
+        }
+        Some(Hit::Moment(at_ms)) => model.browse.history.cursor_ms = Some(at_ms),
+        Some(Hit::Zoom(zoom)) => model.browse.history.zoom = Some(zoom),
         Some(Hit::Pane(_)) | None => {}
     }
     Vec::new()

@@ -15,7 +15,10 @@ use ratatui::layout::Rect;
 
 use super::{groups, playback, rows};
 use crate::{
-    lists,
+    lists::{
+        self,
+        problems::{Destination, row_id},
+    },
     model::{
         Model, Source,
         bindings::Direction,
@@ -54,6 +57,12 @@ pub(crate) fn move_vertically(model: &mut Model, by: isize) {
             model.events_pane_end = scrolled(&lines, model.events_pane_end, by, |line| line.stamp);
             return;
         }
+        View::Cluster if model.focus == Pane::Problems => {
+            let findings = model.findings();
+            let to = model.problem_cursor(&findings).saturating_add_signed(by);
+            model.listing_mut(&lists::problems::LIST).cursor = findings.get(to).or(findings.last()).map(row_id);
+            return;
+        }
         View::Cluster if model.focus == Pane::Groups => {
             return groups::step(model, by).unwrap_or_else(|why| model.notify(Tone::Warn, why));
         }
@@ -75,6 +84,7 @@ pub(crate) fn move_vertically(model: &mut Model, by: isize) {
             }
             return;
         }
+        View::History => return super::history::step(model, by),
         View::Election => model.shown().elections().len(),
         View::Jobs | View::Queues | View::Faults | View::Flow | View::Keys | View::Admin | View::Problems => {
             if let Some(list) = model.list() {
@@ -171,6 +181,10 @@ pub(crate) fn open(model: &mut Model) -> Result<Vec<Effect>, String> {
             Some(action) => return rows::run_action(model, list, action),
             None => rows::open_details(model, list),
         },
+        (View::Cluster, _) if model.focus == Pane::Problems => {
+            let finding = model.selected_problem().ok_or("no problems")?;
+            rows::jump(model, Destination::for_problem(&finding));
+        }
         (View::Cluster, _) if model.focus == Pane::Groups => {
             rows::open_page(model, &lists::groups::LIST, model.shown().group().to_string());
         }

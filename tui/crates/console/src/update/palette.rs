@@ -31,7 +31,7 @@ const SYNONYMS: [(&str, &str); 21] = [
     ("transfer", "promote step down failover"),
     ("filter", "search find grep"),
     ("cluster", "overview dashboard home"),
-    ("election", "history elections"),
+    ("history", "incidents timeline episodes"),
     ("log", "logs"),
     ("schedules", "cron periodic"),
     ("errors", "dead letter failures"),

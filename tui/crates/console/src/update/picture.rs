@@ -18,6 +18,9 @@ use raftdeck_cluster::{
 /// The election timeout to assume if no node reports one, as in a single-node cluster.
 const ELECTION_TIMEOUT_MS: u64 = 600;
 
+/// How long before its cause the replay of an episode begins.
+const LEAD_IN_MS: u64 = 100;
+
 /// Maps PageDown and PageUp, which a presenter's clicker sends, to steps through time. Applies only in the picture of a
 /// slow-motion cluster.
 pub(super) fn map_clicker_key(model: &Model, action: Action) -> Action {
@@ -80,23 +83,45 @@ pub(crate) fn switch_matrix(model: &mut Model) {
 
 /// Moves the focus to the next pane. In the picture layout, the nodes and the links are a single pane.
 pub(crate) fn cycle_focus(model: &mut Model, by: isize) {
-    model.focus = model.focus.cycled(by, model.shown().has_groups());
-    if model.focus == Pane::Links && model.is_picture_layout() {
+    model.focus = model.focus.cycled(by);
+    let is_missing = match model.focus {
+        Pane::Problems => model.selected_problem().is_none(),
+        Pane::Links => model.is_picture_layout(),
+        Pane::Groups => !model.shown().has_groups(),
+        Pane::Nodes | Pane::Logs | Pane::Events => false,
+    };
+    if is_missing {
         cycle_focus(model, by);
     }
 }
 
+/// Returns the longest election timeout of any node, but no more than the history keeps.
+fn election_timeout_ms(model: &Model) -> u64 {
+    let timeouts = model.live.nodes.iter().filter_map(Node::last_status).map(|status| status.election_timeout_ms);
+    timeouts.fold(ELECTION_TIMEOUT_MS, u64::max).min(KEPT_MS)
+}
+
 /// Replays the last election or fault before the moment shown. If there is none, replays the most recent one.
 pub(crate) fn replay(model: &mut Model) -> Result<(), String> {
-    // Use the longest election timeout of any node, but no more than the history keeps.
-    let timeouts = model.live.nodes.iter().filter_map(Node::last_status).map(|status| status.election_timeout_ms);
-    let timeout_ms = timeouts.fold(ELECTION_TIMEOUT_MS, u64::max).min(KEPT_MS);
+    let timeout_ms = election_timeout_ms(model);
     let positions = model.playback.as_ref().map(|playback| playback.position).into_iter().chain([model.history.end()]);
     let found = positions.into_iter().find_map(|before| Replay::of_last(&model.history, before, timeout_ms));
     let replay = found.ok_or(match model.source {
         Source::Cluster => "this console has seen no election and no fault lately",
         Source::Recording | Source::Simulation(_) => "there was no election and no fault so far",
     })?;
+    start_replay(model, replay);
+    Ok(())
+}
+
+/// Replays what happened between two run times, with a little before and after.
+pub(super) fn replay_around(model: &mut Model, from_ms: u64, until_ms: u64) {
+    let timeout_ms = election_timeout_ms(model);
+    let aftermath_ms = if from_ms == until_ms { 2 * timeout_ms } else { timeout_ms / 2 };
+    start_replay(model, Replay::between(from_ms.saturating_sub(LEAD_IN_MS), until_ms.saturating_add(aftermath_ms)));
+}
+
+fn start_replay(model: &mut Model, replay: Replay) {
     navigation::open_view(model, View::Cluster);
     show_picture(model);
     playback::pause(model);
@@ -105,7 +130,6 @@ pub(crate) fn replay(model: &mut Model) -> Result<(), String> {
         playback.start_replay(&model.history, replay);
         playback.moved_run_ms = model.now.run_ms;
     }
-    Ok(())
 }
 
 /// Selects a message in the picture, and stops time so that the message stays there.

@@ -7,7 +7,7 @@ use raftdeck_cluster::{
 };
 use raftdeck_shared::query::Query;
 
-use super::{commands, feeds, navigation, playback, targets};
+use super::{commands, feeds, navigation, targets};
 use crate::{
     lists::{
         self,
@@ -193,20 +193,13 @@ pub(crate) fn run_action(model: &mut Model, list: &'static List, action: ListAct
             model.cursor = model.live.slot_by_name(argument("node")?).ok_or_else(no_row)?.0;
             navigation::open_view(model, View::Log);
         }
-        ListAction::Moment => {
-            let at_ms: u64 = argument("at_ms")?.parse().map_err(|_| no_row())?;
-            let (start, end) = model.history.span().ok_or_else(no_row)?;
-            if at_ms < start.unix_ms {
-                return Err("this incident is older than the console's replay; Events (1) has its history".into());
-            }
-            // Convert the row's Unix time to console time, using its distance from the end of the history.
-            playback::seek(model, end.run_ms.saturating_sub(end.unix_ms.saturating_sub(at_ms)));
-            navigation::open_view(model, View::Cluster);
-        }
         ListAction::PictureOfJob => {
             super::job::follow(model, row.ok_or_else(no_row)?.id.parse().map_err(|_| no_row())?)?;
         }
-        ListAction::Remedy => return follow_remedy(model),
+        ListAction::Remedy => {
+            let finding = finding(&model.live, only("a remedy", &targets::rows(model)?)?)?;
+            return follow_remedy(model, &finding);
+        }
         ListAction::Stop => {
             let stop = |row: &Row| commands::stop(model, CommandId(row.id.parse().map_err(|_| no_row())?));
             return targets::rows(model)?.iter().map(stop).collect();
@@ -216,7 +209,7 @@ pub(crate) fn run_action(model: &mut Model, list: &'static List, action: ListAct
 }
 
 /// Opens a list with the given filter, and puts the cursor on the given row.
-fn jump(model: &mut Model, Destination { list, filter, row }: Destination) {
+pub(super) fn jump(model: &mut Model, Destination { list, filter, row }: Destination) {
     model.filters.insert(list.name, filter);
     model.unmark();
     rewind(model, list);
@@ -237,13 +230,12 @@ fn finding(world: &World, row: &Row) -> Result<Finding, String> {
     found.cloned().ok_or_else(|| "this problem has ended".to_owned())
 }
 
-/// Offers to run the command that fixes the selected problem. For failed jobs, opens the list of errors instead.
-fn follow_remedy(model: &mut Model) -> Result<Vec<Effect>, String> {
-    let finding = finding(&model.live, only("a remedy", &targets::rows(model)?)?)?;
+/// Offers to run the command that fixes a problem. For failed jobs, opens the list of errors instead.
+pub(super) fn follow_remedy(model: &mut Model, finding: &Finding) -> Result<Vec<Effect>, String> {
     if let Some(command) = finding.command() {
         return commands::confirm_remedy(model, &command.words());
     }
-    let destination = Destination::for_problem(&finding);
+    let destination = Destination::for_problem(finding);
     if *destination.list != lists::errors::LIST {
         return Err(format!("no command does this: {}", finding.remedy()));
     }

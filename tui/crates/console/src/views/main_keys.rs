@@ -1,6 +1,9 @@
 //! The most useful keys in the current view, in order of importance. Both the footer and the help show this list.
 
-use raftdeck_cluster::world::{fact::Slot, node::Node};
+use raftdeck_cluster::{
+    diagnosis::Finding,
+    world::{fact::Slot, node::Node},
+};
 
 use crate::{
     lists::nodes::{KILL, RESTART, TIMEOUT},
@@ -48,6 +51,7 @@ pub(super) fn list(model: &Model) -> Vec<MainKey> {
             };
             lesson.keys().into_iter().map(key).collect()
         }
+        _ if model.view == View::History => history_keys(model),
         _ if model.playback.is_some() => playback_keys(model),
         _ => live_keys(model),
     }
@@ -93,6 +97,13 @@ fn footer_label(model: &Model, row: &BoundKeys) -> Option<&'static str> {
     }
 }
 
+/// Returns true if a problem's remedy has a command that this user may run.
+pub(super) fn can_fix(model: &Model, finding: &Finding) -> bool {
+    let Some(words) = finding.command().map(|command| command.words()) else { return false };
+    let command = model.verbs.parse(&Vec::from_iter(words.iter().map(String::as_str)));
+    model.is_live() && command.is_ok_and(|command| model.check_verb(command.verb).is_ok())
+}
+
 /// Returns false if this cluster would refuse the action, whatever it acts on.
 fn works_on_cluster(model: &Model, action: Action) -> bool {
     let world = &model.live;
@@ -135,9 +146,50 @@ fn has_effect(model: &Model, action: Action, context: KeyContext) -> bool {
         Action::OnNodes(operation) if operation == TIMEOUT => model.is_picture_layout(),
         Action::WriteRegister | Action::ReadRegister => model.live.has_clock(),
         Action::StageJob => model.live.is_slow_motion(),
+        Action::Fix => model.selected_problem().is_some_and(|finding| can_fix(model, &finding)),
+        Action::Go(View::Admin) => model.is_production_overview(),
         Action::Back | Action::Copy => context.view == View::Page,
         _ => true,
     }
+}
+
+fn single(model: &Model, name: &str, word: &'static str) -> Option<MainKey> {
+    model.keys.named(name).map(|row| MainKey::new(row, Some(word)))
+}
+
+/// Returns one entry for two keys that do opposite things.
+fn pair(model: &Model, names: [&'static str; 2], word: &'static str, help: &str) -> Option<MainKey> {
+    let label = match names.map(|name| model.keys.label(name)).join(" ") {
+        label if model.skin.glyphs.has_blocks && label == "up down" => "↑↓".to_owned(),
+        label if model.skin.glyphs.has_blocks && label == "left right" => "←→".to_owned(),
+        label => label,
+    };
+    Some(MainKey { name: names[0], label, word: Some(word), help: help.to_owned() })
+}
+
+fn history_keys(model: &Model) -> Vec<MainKey> {
+    let episode = model.history_view().episode();
+    let explained =
+        |name, word, help: &str| single(model, name, word).map(|key| MainKey { help: help.to_owned(), ..key });
+    let mut keys = vec![
+        pair(model, ["up", "down"], "episode", "select the previous and the next episode"),
+        pair(model, ["left", "right"], "cursor", "move the cursor through time"),
+        pair(model, ["faster", "slower"], "zoom", "show a shorter and a longer time, from a minute to seven days"),
+    ];
+    if episode.is_some_and(|episode| model.can_replay(episode)) {
+        keys.push(explained("open", "replay", "replay the episode"));
+    }
+    if episode.is_some_and(|episode| episode.campaigns.is_some()) {
+        keys.push(single(model, "election-messages", "messages"));
+    }
+    keys.extend([
+        explained("live", "now", "back to now, and follow the newest episode"),
+        explained("filter", "filter", "list only the episodes that have some words"),
+        single(model, "palette", "command"),
+        single(model, "help", "help"),
+        single(model, "quit", "quit"),
+    ]);
+    keys.into_iter().flatten().collect()
 }
 
 fn playback_keys(model: &Model) -> Vec<MainKey> {
@@ -152,11 +204,8 @@ fn playback_keys(model: &Model) -> Vec<MainKey> {
         Source::Simulation(run) if run.ending.is_none() && model.shown().now.run_ms >= run.upto_ms => "run on",
         Source::Simulation(_) => "newest",
     };
-    let single = |name, word| model.keys.named(name).map(|row| MainKey::new(row, Some(word)));
-    let pair = |back, on, word, help: &str| {
-        let label = format!("{} {}", model.keys.label(back), model.keys.label(on));
-        Some(MainKey { name: back, label, word: Some(word), help: help.to_owned() })
-    };
+    let single = |name, word| single(model, name, word);
+    let pair = |back, on, word, help| pair(model, [back, on], word, help);
     let picture_key = match model.view {
         View::Cluster if model.is_picture_layout() => single("message", "message"),
         View::Cluster => single("stage", "picture"),

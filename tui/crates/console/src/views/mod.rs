@@ -15,6 +15,7 @@ mod details;
 mod dialogs;
 mod election;
 mod events;
+mod history;
 mod jobs;
 mod lesson;
 mod links;
@@ -76,7 +77,7 @@ fn draw_screen(model: &Model, mut canvas: Canvas<'_>) {
         split_rows(area, [Length(1), Length(tabs::height(model)), FILL, Length(1), Length(1)]);
     tabs::draw(model, canvas.region(tabs));
     tabs::draw_bar(model, canvas.region(bar));
-    let findings = if model.is_teaching() { None } else { Some(verdict::findings(model)) };
+    let findings = if model.is_teaching() { None } else { Some(model.findings()) };
     header::draw(model, &overview, findings.as_deref(), canvas.region(top));
     let with_tabs = tabs.union(body);
     let [view, lesson] = split_rows(body, [FILL, Length(lesson::height(model, body.width))]);
@@ -90,16 +91,18 @@ fn draw_screen(model: &Model, mut canvas: Canvas<'_>) {
         view => draw_other_view(view, model, &overview, canvas.region(panes)),
     }
     lesson::draw(model, canvas.region(lesson));
+    // During playback, the time axis is on the panes' lower border, so that pausing does not move the panes. The
+    // overview and History have their own.
+    let has_time_axis =
+        model.playback.is_some() && model.lesson.is_none() && !model.is_overview() && model.view != View::History;
     // The overview's graph has the demo's job counts (the tally) in its title. Elsewhere they are in the lower border.
-    if let Some(tally) = model.tally.as_ref().filter(|_| !canvas.drawn.has_graph) {
+    if let Some(tally) = model.tally.as_ref().filter(|_| !canvas.drawn.has_graph && !has_time_axis) {
         let mut line = tally::line(model, tally, usize::from(area.width) - 6);
         line.spans.insert(0, " ".into());
         line.push_span(" ");
         canvas.region(body).overlay_right(2, usize::from(body.height) - 1, line);
     }
-    // During playback, draw the timeline on the panes' lower border, so that pausing does not move the panes. The
-    // overview needs none, because its graph has a time axis.
-    if model.playback.is_some() && model.lesson.is_none() && !model.is_overview() {
+    if has_time_axis {
         timeline::draw_position(model, canvas.region(Rect { y: body.bottom() - 1, ..bar }.inner(Margin::new(1, 0))));
     }
     if let Some(flight) = model.opened_flight() {
@@ -111,7 +114,7 @@ fn draw_screen(model: &Model, mut canvas: Canvas<'_>) {
         Some(Dialog::Palette(palette)) if palette.help => help::draw(model, palette, canvas.region(with_tabs)),
         Some(Dialog::Palette(palette)) => palette::draw(model, palette, canvas.region(body)),
         Some(Dialog::Confirm(confirm)) => confirm::draw(model, confirm, canvas.region(body)),
-        Some(Dialog::Form(form)) => form::draw(model, form, canvas.region(body)),
+        Some(Dialog::Form(form)) => form::draw(model, form, canvas.region(with_tabs)),
         Some(Dialog::Leaving(_)) => leaving::draw(model, canvas.region(body)),
         Some(Dialog::Filter(_)) | None => {}
     }
@@ -138,7 +141,7 @@ fn is_highlighted(model: &Model, node: &Node) -> bool {
 /// Draws the fallback for a terminal that is too small: the required size, the verdict and the leader.
 fn draw_too_small(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
     let world = model.shown();
-    let findings = if model.is_teaching() { Vec::new() } else { verdict::findings(model) };
+    let findings = if model.is_teaching() { Vec::new() } else { model.findings() };
     let (tone, verdict) = verdict::verdict(model, overview, &findings);
     let leader = overview.leader.and_then(|slot| world.node(slot));
     let leader = leader.map_or_else(|| "no leader in".to_owned(), |node| format!("{} leads", node.name));
@@ -155,6 +158,7 @@ fn draw_too_small(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
 
 fn draw_other_view(view: View, model: &Model, overview: &Overview, canvas: Canvas<'_>) {
     match view {
+        View::History => history::draw(model, overview, canvas),
         View::Election => election::draw(model, overview, canvas),
         View::Jobs | View::Queues | View::Faults | View::Flow | View::Keys | View::Admin | View::Problems => {
             list::draw(model, canvas);

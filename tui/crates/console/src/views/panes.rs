@@ -8,13 +8,12 @@ use raftdeck_shared::ids::NodeId;
 use raftdeck_text::tone::Tone;
 
 use super::{
-    bars::verdict,
     events, links, logs,
-    overview::{groups, nodes, problems},
+    overview::{groups, nodes, problems, remedies},
     picture::Picture,
     widgets::canvas::Canvas,
 };
-use crate::model::{Hit, Model, bindings::Action, view::Pane};
+use crate::model::{Hit, Model, bindings::Action, production, view::Pane};
 
 #[derive(Clone, Copy)]
 pub(super) struct Panes<'a> {
@@ -41,6 +40,7 @@ impl Panes<'_> {
                 picture.draw(self.picture_state(), canvas);
             }
             Pane::Nodes => nodes::draw(model, overview, canvas),
+            Pane::Problems => remedies::draw(model, self.findings.unwrap_or_default(), canvas),
             Pane::Logs => logs::draw(model, overview, self.has_job_line(), canvas),
             Pane::Links => links::draw(model, overview, canvas),
             Pane::Groups => groups::draw(model, overview, canvas),
@@ -90,7 +90,7 @@ impl Panes<'_> {
         } else if let Some(advice) = restart {
             (Tone::Plain, advice)
         } else if let Some(problem) = problem.filter(|_| world.repair().is_none()) {
-            (verdict::tone(problem), format!("{}: {}", problem.object, problem.headline()))
+            (production::tone(problem), format!("{}: {}", problem.object, problem.headline()))
         } else {
             (Tone::Dim, if world.is_slow_motion() { "slow motion".into() } else { String::new() })
         }

@@ -168,9 +168,13 @@ impl Event {
 
 /// Returns `admin: pause queue mail`. The caller's port and the node that was asked are left to the long form.
 fn who_and_what(request: &OperatorRequest, names: Names<'_>) -> Option<String> {
+    Some(clean(&format!("{}: {}", caller(request), operator_request(request, names)?)))
+}
+
+/// Returns the user who has made a request or, without TLS, the host.
+pub(crate) fn caller(request: &OperatorRequest) -> &str {
     let host = request.from.rsplit_once(':').map_or(&*request.from, |(host, _)| host);
-    let who = if request.principal.is_empty() { host } else { &request.principal };
-    Some(clean(&format!("{who}: {}", operator_request(request, names)?)))
+    if request.principal.is_empty() { host } else { &request.principal }
 }
 
 /// Returns true for the kinds of observation that [`common_text`] handles.

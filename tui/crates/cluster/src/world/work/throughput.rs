@@ -97,13 +97,14 @@ impl World {
         self.throughput.mean(self.now.run_ms / 1000, WINDOW_S)
     }
 
-    /// The rates at evenly spaced points of the last `range_s` seconds, oldest first.
-    pub fn work_series(&self, range_s: u64, points: usize) -> Vec<Option<Work>> {
+    /// The rates at evenly spaced points of the `range_s` seconds that ended `end_ago_s` ago, oldest first.
+    pub fn work_series(&self, range_s: u64, end_ago_s: u64, points: usize) -> Vec<Option<Work>> {
         let points = points as u64;
         let rates = |points_ago: u64| {
-            let ago_s = range_s * points_ago / points;
+            let ago_s = end_ago_s + range_s * points_ago / points;
             let end = (self.now.run_ms / 1000).saturating_sub(ago_s);
-            let measured = self.throughput.mean(end, range_s.div_ceil(points));
+            let seconds = range_s.div_ceil(points);
+            let measured = if ago_s + seconds <= KEPT_S { self.throughput.mean(end, seconds) } else { None };
             measured.or_else(|| self.figures.work_per_s(self.now.unix_ms.checked_sub(ago_s * 1000)?))
         };
         (0..points).rev().map(rates).collect()

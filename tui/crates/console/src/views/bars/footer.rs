@@ -10,6 +10,7 @@ use crate::{
         theme::Surface,
     },
     views::{
+        dialogs::form,
         main_keys,
         widgets::{
             canvas::{Canvas, Line, field_spans},
@@ -82,7 +83,10 @@ pub(crate) fn keys(model: &Model, mut canvas: Canvas<'_>) {
     }
     let context = model.key_context();
     let keys = main_keys::list(model).into_iter().filter(|key| !key.is_in_bar());
-    let mut keys = Vec::from_iter(keys.filter_map(|key| Some((key.label, key.word?))));
+    let mut keys = match &model.dialog {
+        Some(Dialog::Form(open)) => form::keys(model, open),
+        _ => keys.filter_map(|key| Some((key.label, key.word?))).collect(),
+    };
     let listing = context.list.filter(|_| model.view != View::Page).map(|list| model.listing(list));
     let marked = match listing.map_or(model.marked.len(), |listing| listing.marks.len()) {
         _ if listing.is_some_and(|listing| listing.is_all_marked) => " all marked ".to_owned(),

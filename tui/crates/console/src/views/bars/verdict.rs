@@ -3,25 +3,17 @@
 //! A *finding* is a problem that the diagnosis has detected.
 
 use raftdeck_cluster::{
-    diagnosis::{Finding, Kind},
+    diagnosis::Finding,
     world::{World, log::replication::difference, node::Node, overview::Overview},
 };
 use raftdeck_text::{tone::Tone, values};
 
 use crate::{
-    lists::problems,
-    model::{Model, section::Tab},
+    model::{Model, production::tone, section::Tab},
     views::widgets::canvas::Span,
 };
 
 const NAME_CELLS_MAX: usize = 10;
-
-/// Returns the problems with the red ones first, because a small screen shows only the first few.
-pub(crate) fn findings(model: &Model) -> Vec<Finding> {
-    let (red, others): (Vec<_>, Vec<_>) =
-        model.shown().problems().into_iter().partition(|finding| tone(finding) == Tone::Bad);
-    [red, others].concat()
-}
 
 /// Returns the verdict as a coloured badge.
 pub(crate) fn chip(model: &Model, overview: &Overview, findings: Option<&[Finding]>) -> Span<'static> {
@@ -101,11 +93,4 @@ fn picture_verdict(model: &Model, overview: &Overview) -> Option<(Tone, String)>
 
 fn has_conflict(world: &World, overview: &Overview, node: &Node) -> bool {
     difference(world, overview, node).is_some_and(|own| own.conflicting > 0)
-}
-
-/// Returns a problem's tone. Red means that something is wrong right now, such as a node being down or cut off.
-pub(crate) fn tone(finding: &Finding) -> Tone {
-    let is_missing_node = finding.kind.is_connection_failure()
-        || matches!(finding.kind, Kind::Unreachable | Kind::CutOff | Kind::FaultInjected);
-    if is_missing_node { Tone::Bad } else { problems::tone(finding) }
 }

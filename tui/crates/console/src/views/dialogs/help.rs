@@ -1,6 +1,9 @@
 //! The help that `?` opens. It starts with the current view's main keys and legend, and typing searches all bindings.
 
-use raftdeck_text::{cells::width, tone::Tone};
+use raftdeck_text::{
+    cells::{ELLIPSIS, width},
+    tone::Tone,
+};
 
 use crate::{
     model::{
@@ -112,6 +115,12 @@ fn legend(model: &Model) -> Vec<(String, &'static str)> {
             ("next".into(), "the index of the entry that the leader sends next"),
             stale,
         ],
+        Tab::View(View::History) => vec![
+            (format!("{} bar", glyphs.leader), "the node leads; a line is a follower, and the colour is the term"),
+            (glyphs.candidate.into(), "the node is a candidate"),
+            ("amber".into(), "there is no leader"),
+            (format!("{} 3", glyphs.below), "three commands that are too close to be named; zoom in"),
+        ],
         Tab::View(View::Election) => vec![
             ([glyphs.live, glyphs.shaft, glyphs.right].concat(), "a message, in the row in which it arrived"),
             leader_and_down,
@@ -119,7 +128,7 @@ fn legend(model: &Model) -> Vec<(String, &'static str)> {
         ],
         Tab::View(_) => vec![
             (format!("{} {}", glyphs.cursor, glyphs.marked), "the row under the cursor; a marked row"),
-            ("~".into(), "the text is cut here"),
+            (ELLIPSIS.into(), "the text is cut here"),
         ],
     }
 }

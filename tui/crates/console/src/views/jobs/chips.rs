@@ -10,16 +10,14 @@ use crate::{
     lists::{declaration::ListAction, jobs::LIST},
     model::{Hit, Model, bindings::Action},
     style::{
-        text::{count, with_commas},
+        text::{count, shorten, with_commas},
         theme::Surface,
     },
-    views::widgets::canvas::{Canvas, Line, Span},
+    views::widgets::canvas::Canvas,
 };
 
-/// The states in the order of a job's life.
+/// The states in the order of a job's life. The rare ones come last, since they only have a chip if they have jobs.
 const STATES: [JobState; 9] = [
-    JobState::Blocked,
-    JobState::Suspended,
     JobState::Scheduled,
     JobState::Available,
     JobState::Running,
@@ -27,10 +25,15 @@ const STATES: [JobState; 9] = [
     JobState::Completed,
     JobState::Cancelled,
     JobState::Discarded,
+    JobState::Blocked,
+    JobState::Suspended,
 ];
 
 /// Minimum height of the list for chips of four rows.
 const TALL_FROM_ROWS: usize = 16;
+
+/// The width of a mark and a short count, such as `12.4M`.
+const NUMBER_CELLS: usize = 7;
 
 struct Chip {
     /// `None` stands for all jobs.
@@ -71,18 +74,19 @@ fn chips(model: &Model) -> Vec<Chip> {
 /// Draws the chips at the top of the canvas, and returns the number of rows used.
 pub(in crate::views) fn draw(model: &Model, mut canvas: Canvas<'_>) -> usize {
     let chips = chips(model);
-    // A chip has a margin on each side, and a gap before the next one.
-    let cells_min = |chip: &Chip| chip.name().len().max(width(&number(model, chip, with_commas))) + 3;
-    let spare = canvas.width().checked_sub(3 + chips.iter().map(cells_min).sum::<usize>());
+    // A chip has a margin on each side, and a gap before the next one. The rare states keep their room.
+    let cells_min = |name: &str| name.len().max(NUMBER_CELLS) + 3;
+    let names = STATES.map(JobState::as_str).into_iter().chain(["all"]);
+    let spare = canvas.width().checked_sub(3 + names.map(cells_min).sum::<usize>());
     let Some(spare) = spare.filter(|_| canvas.height() >= TALL_FROM_ROWS) else {
-        draw_in_one_row(model, chips, canvas.row(0));
-        return 1;
+        draw_in_two_rows(model, &chips, canvas.below(0));
+        return 2;
     };
     let skin = &model.skin;
-    let more = spare / chips.len();
+    let more = spare / (STATES.len() + 1);
     let mut x = canvas.area.x + 2;
     for chip in &chips {
-        let cells = cells_min(chip) + more;
+        let cells = cells_min(chip.name()) + more;
         let area = Rect::new(x, canvas.area.y, cells as u16 - 1, 4);
         x += cells as u16;
         let mut region = canvas.region(area);
@@ -91,7 +95,9 @@ pub(in crate::views) fn draw(model: &Model, mut canvas: Canvas<'_>) -> usize {
             Tone::Plain | Tone::Dim => skin.surface(Surface::Bar),
             tone => skin.tint(tone, 14),
         });
-        region.overlay(0, 1, skin.strong(chip.tone(), format!(" {}", number(model, chip, with_commas))).into());
+        let exact = number(model, chip, with_commas);
+        let text = if width(&exact) + 2 <= cells { exact } else { number(model, chip, count) };
+        region.overlay(0, 1, skin.strong(chip.tone(), format!(" {text}")).into());
         let name_tone = if chip.is_lit { Tone::Title } else { Tone::Dim };
         region.text_at(if chip.state.is_some() && more >= 2 { 3 } else { 1 }, 2, name_tone, chip.name());
         if chip.is_lit && !skin.is_painted() {
@@ -105,30 +111,30 @@ pub(in crate::views) fn draw(model: &Model, mut canvas: Canvas<'_>) -> usize {
     4
 }
 
-/// Leaves out the states without jobs, and then the names from the left, until the chips fit.
-fn draw_in_one_row(model: &Model, mut chips: Vec<Chip>, mut canvas: Canvas<'_>) {
+/// Draws each number above its name. Names are only shortened to make room for the rare states.
+fn draw_in_two_rows(model: &Model, chips: &[Chip], mut canvas: Canvas<'_>) {
     let skin = &model.skin;
-    chips.retain(|chip| chip.jobs > 0 || chip.is_lit);
-    let spans = |chip: &Chip, has_name: bool| {
-        let name =
-            if has_name || chip.is_lit || chip.state.is_none() { format!("{} ", chip.name()) } else { String::new() };
-        let spans = [skin.strong(chip.tone(), format!(" {} ", number(model, chip, count))), skin.span(Tone::Dim, name)];
-        spans.map(|span| if chip.is_lit { span.patch_style(skin.selection()) } else { span })
-    };
-    let all = |unnamed: usize| chips.iter().enumerate().map(move |(index, chip)| (chip, spans(chip, index >= unnamed)));
-    let fits = |unnamed: &usize| {
-        all(*unnamed).flat_map(|(_, spans)| spans).map(|span| span.width()).sum::<usize>() < canvas.width()
-    };
-    let unnamed = (0..chips.len()).find(fits).unwrap_or(chips.len());
-    let mut line = Line::from(Span::raw(" "));
-    for (chip, spans) in all(unnamed) {
-        let start = line.width();
-        line.extend(spans);
-        if let Some(hit) = hit(chip) {
-            canvas.hit(0, start..line.width(), hit);
+    let wanted = |chip: &Chip| chip.name().len().max(NUMBER_CELLS) + 1;
+    let fits = chips.iter().map(wanted).sum::<usize>() < canvas.width();
+    let share = canvas.width().saturating_sub(1) / chips.len();
+    let mut x = canvas.area.x + 1;
+    for chip in chips {
+        let cells = if fits { wanted(chip) } else { share };
+        let area = Rect::new(x, canvas.area.y, cells as u16, 2);
+        x += cells as u16;
+        let mut region = canvas.region(area);
+        let tone = if chip.jobs == 0 { Tone::Dim } else { chip.tone() };
+        region.line(0, skin.strong(tone, shorten(&format!(" {}", number(model, chip, count)), cells)));
+        region.text(
+            1,
+            if chip.is_lit { Tone::Title } else { Tone::Dim },
+            &shorten(&format!(" {}", chip.name()), cells),
+        );
+        if chip.is_lit {
+            region.fill(skin.selection());
         }
+        region.drawn.hits.extend(hit(chip).map(|hit| (area, hit)));
     }
-    canvas.line(0, line);
 }
 
 fn number(model: &Model, chip: &Chip, format: fn(u64) -> String) -> String {

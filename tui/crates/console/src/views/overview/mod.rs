@@ -2,14 +2,18 @@
 //! leads, whether the logs agree, and whether jobs are being processed.
 //!
 //! The nodes and the queues get their space first. If they leave enough room, the picture of the cluster goes beside
-//! them.
+//! them. A cluster without fault injection has a layout of its own: see [`production`].
 
 pub(super) mod bands;
+mod changes;
 pub(super) mod depth;
 pub(super) mod groups;
 pub(super) mod nodes;
 pub(super) mod problems;
+mod production;
 pub(super) mod queues;
+pub(super) mod remedies;
+mod safe_to_stop;
 pub(super) mod work;
 
 use raftdeck_cluster::world::work::queues::Queue;
@@ -47,6 +51,9 @@ const GRAPH_HEIGHT_MAX: usize = 19;
 
 pub(super) fn draw(panes: Panes<'_>, mut canvas: Canvas<'_>) {
     let Panes { model, overview, .. } = panes;
+    if model.is_production_overview() && matches!(model.focus, Pane::Nodes | Pane::Problems) {
+        return production::draw(panes, canvas);
+    }
     let findings = panes.findings.unwrap_or_default();
     let is_tall = canvas.height() >= HEIGHT_TALL;
     let banner = Rect { height: if is_tall { 5 } else { 2 }, ..canvas.area };

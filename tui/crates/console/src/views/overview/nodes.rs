@@ -25,7 +25,7 @@ use raftdeck_text::{
 use raftdeck_types::JobState;
 use ratatui::layout::Margin;
 
-use super::groups;
+use super::{BORDERS, groups, safe_to_stop};
 use crate::{
     model::{Hit, Model, view::Pane},
     style::{
@@ -36,7 +36,7 @@ use crate::{
         SLOW_US, is_highlighted, logs,
         node_state::{self, side},
         widgets::{
-            canvas::{Canvas, Line},
+            canvas::{Canvas, Line, wrap_within},
             table::{self, Table, tint_row},
         },
     },
@@ -76,6 +76,7 @@ const LOG_CELLS_MAX: usize = 44;
 const LOG_CELLS_USUAL: usize = 12;
 
 const NAME: Column = text("", 0, 2, |row| row.name());
+const LEADS: Column = text("leads", 2, 9, |row| row.led_groups());
 const ROLE: Column = text("role", 0, 8, |row| node_state::role(row.model, row.overview, row.slot));
 const TERM: Column = number("term", 0, 4, |row| row.term());
 const LOG_BAR: Column = text(LOG, 0, 8, |_| dash());
@@ -85,8 +86,27 @@ const STATE_COLUMN: Column = text(STATE, 0, 7, |row| row.state());
 const BRIEF: [Column; 6] = [NAME, ROLE, TERM, LOG_BAR, COMMIT, STATE_COLUMN];
 
 /// The usual columns for a cluster with several Raft groups. Role, term and log refer to the selected group.
-const BRIEF_WITH_GROUPS: [Column; 7] =
-    [NAME, text("leads", 2, 9, |row| row.led_groups()), ROLE, TERM, LOG_BAR, COMMIT, STATE_COLUMN];
+const BRIEF_WITH_GROUPS: [Column; 7] = [NAME, LEADS, ROLE, TERM, LOG_BAR, COMMIT, STATE_COLUMN];
+
+const SAFE: &str = "safe to stop?";
+const SAFE_COLUMN: Column = text(SAFE, 0, 14, |row| safe_to_stop::answer(row.model, row.node));
+
+/// The columns for a cluster without fault injection, whose pane of problems says more about a node's state.
+const PRODUCTION: [Column; 7] =
+    [NAME, ROLE, TERM, LOG_BAR, Column { weight: 2, ..COMMIT }, Column { weight: 1, ..STATE_COLUMN }, SAFE_COLUMN];
+const PRODUCTION_WITH_GROUPS: [Column; 8] = [
+    NAME,
+    Column { weight: 1, ..LEADS },
+    ROLE,
+    Column { weight: 2, ..TERM },
+    Column { weight: 3, ..LOG_BAR },
+    Column { weight: 5, ..COMMIT },
+    Column { weight: 4, ..STATE_COLUMN },
+    SAFE_COLUMN,
+];
+
+/// The most rows of the note on why nodes are not safe to stop.
+const NOTE_ROWS_MAX: usize = 3;
 
 /// The columns of the zoomed pane, from left to right. The last one gets the remaining width.
 const DETAILED: [Column; 17] = [
@@ -119,13 +139,30 @@ fn dash() -> Cell {
     ("-".to_owned(), Tone::Dim)
 }
 
+/// Returns the lines of the note below the nodes, for a pane of this width.
+fn note(model: &Model, pane_width: usize) -> Vec<Line<'static>> {
+    let note = if model.is_production_overview() { safe_to_stop::note(model.shown()) } else { None };
+    let wrapped =
+        |text| wrap_within("  ".into(), &model.skin.span(Tone::Dim, text), pane_width.saturating_sub(3), NOTE_ROWS_MAX);
+    note.map(wrapped).unwrap_or_default()
+}
+
+/// Returns the height that has all nodes and the note.
+pub(super) fn height(model: &Model, pane_width: usize) -> usize {
+    model.shown().nodes.len().max(1) + note(model, pane_width).len() + BORDERS
+}
+
 pub(crate) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
     let world = model.shown();
     let row = |(slot, node)| NodeLine { model, overview, slot, node, has_replica: world.has_replica(node) };
     let rows = Vec::from_iter(visible_nodes(model, overview, canvas.height().saturating_sub(2), |_| true).map(row));
     let hidden = world.slots().filter(|(slot, _)| rows.iter().all(|shown| shown.slot != *slot));
     let (tone, summary) = summary(model, overview, &Vec::from_iter(hidden.map(row)));
-    canvas.frame(Pane::Nodes.title(), Tone::Dim, "");
+    let note = note(model, canvas.width());
+    let mut inside = canvas.frame(Pane::Nodes.title(), Tone::Dim, "");
+    if rows.len() + note.len() <= inside.height() {
+        inside.below(rows.len()).lines(note);
+    }
     let mut canvas = canvas.region(canvas.area.inner(Margin::new(1, 0)));
     let table = fit_table(model, &rows, canvas.width());
     table.draw_titles_in_border(Pane::Nodes.title(), "", &mut canvas);
@@ -187,6 +224,8 @@ fn fit_table(model: &Model, rows: &[NodeLine<'_>], max_width: usize) -> Table<&'
     let widest = |column: &Column| rows.iter().map(|row| width(&(column.cell)(row).0)).max().unwrap_or_default();
     let all: &[Column] = if model.zoom {
         &DETAILED
+    } else if model.is_production_overview() {
+        if world.has_groups() { &PRODUCTION_WITH_GROUPS } else { &PRODUCTION }
     } else if world.has_groups() {
         &BRIEF_WITH_GROUPS
     } else {
@@ -198,14 +237,14 @@ fn fit_table(model: &Model, rows: &[NodeLine<'_>], max_width: usize) -> Table<&'
             LOG | "role" if world.has_groups() => format!("{} {}", world.group(), column.title),
             title => title.to_owned(),
         },
-        width: widest(column).clamp(column.width, COLUMN_MAX),
+        width: widest(column).clamp(column.width, if column.title == SAFE { usize::MAX } else { COLUMN_MAX }),
         is_number: column.is_number,
         weight: column.weight,
     });
     let mut table = Table::new(measured.collect(), 2, max_width);
     // Hand out the spare width: first a useful size for the log bar, then the state text, then the log bar again.
     table.widen(|column| column.title == LOG, LOG_CELLS_USUAL);
-    table.widen(|column| column.title == STATE, all.last().map_or(0, widest));
+    table.widen(|column| column.title == STATE, all.iter().find(|column| column.title == STATE).map_or(0, widest));
     table.widen(|column| column.title == LOG, LOG_CELLS_MAX);
     table
 }

@@ -20,14 +20,11 @@ use crate::{
         nodes::RESTART,
         problems::{LIST, row_id},
     },
-    model::{Hit, Model, bindings::Action},
+    model::{Hit, Model, bindings::Action, production},
     style::text::{fit, fit_name, shorten},
-    views::{
-        bars::verdict,
-        widgets::{
-            canvas::{Canvas, Line, Span},
-            table::tint_row,
-        },
+    views::widgets::{
+        canvas::{Canvas, Line, Span},
+        table::tint_row,
     },
 };
 
@@ -56,12 +53,7 @@ struct ProblemLine {
 /// Draws the problems, using as many rows as they need and the canvas allows. Returns the number of rows used.
 pub(crate) fn draw(model: &Model, overview: &Overview, findings: &[Finding], mut canvas: Canvas<'_>) -> usize {
     let skin = &model.skin;
-    let broken = model.shown().checks.broken.first();
-    if let Some(evidence) = broken {
-        tint_row(&mut canvas, 0, Tone::Bad);
-        canvas.text(0, Tone::Bad, &format!(" {} BROKEN {evidence}", skin.glyphs.down));
-    }
-    let above = usize::from(broken.is_some());
+    let above = draw_broken(model, canvas.below(0));
     let first_seen = first_seen(model, findings);
     let shown = &findings[..findings.len().min(canvas.height().saturating_sub(above))];
     let names = Vec::from_iter(shown.iter().map(|finding| object_and_text(model, overview, finding).0));
@@ -110,6 +102,14 @@ pub(crate) fn draw(model: &Model, overview: &Overview, findings: &[Finding], mut
     above + rows.len()
 }
 
+/// Draws the first broken invariant, if there is one. Returns the number of rows used.
+pub(super) fn draw_broken(model: &Model, mut canvas: Canvas<'_>) -> usize {
+    let Some(evidence) = model.shown().checks.broken.first() else { return 0 };
+    tint_row(&mut canvas, 0, Tone::Bad);
+    canvas.text(0, Tone::Bad, &format!(" {} BROKEN {evidence}", model.skin.glyphs.down));
+    1
+}
+
 /// Returns when each problem first appeared on screen, or `None` if it already existed when the overview opened.
 fn first_seen(model: &Model, findings: &[Finding]) -> BTreeMap<String, Option<u64>> {
     let before = model.last_frame.problems_seen.as_ref().filter(|_| model.is_live());
@@ -145,7 +145,7 @@ fn rows(
         below.truncate(spare);
         spare -= below.len();
 
-        let tone = verdict::tone(finding);
+        let tone = production::tone(finding);
         let id = row_id(finding);
         let age = finding
             .since_ms
@@ -185,7 +185,7 @@ fn partition(model: &Model, overview: &Overview, finding: &Finding) -> Option<(S
 }
 
 /// Returns a line for each of a problem's consequences. We omit those of an injected fault, since they are intended.
-fn effects(model: &Model, finding: &Finding) -> impl Iterator<Item = String> {
+pub(super) fn effects(model: &Model, finding: &Finding) -> impl Iterator<Item = String> {
     finding.effects.iter().filter(|_| finding.kind != Kind::FaultInjected).map(|effect| {
         let object = if effect.object == finding.object { String::new() } else { format!("{}: ", effect.object) };
         format!("{} {object}{}", model.skin.glyphs.border.bottom_left, effect.headline())
@@ -194,7 +194,7 @@ fn effects(model: &Model, finding: &Finding) -> impl Iterator<Item = String> {
 
 /// Returns advice for a problem. We prefer a key that fixes it, and use a short hint if the full advice exceeds
 /// `max_width`.
-fn remedy(model: &Model, finding: &Finding, max_width: usize) -> String {
+pub(super) fn remedy(model: &Model, finding: &Finding, max_width: usize) -> String {
     let may_heal = model.allows(Action::Heal);
     if finding.kind == Kind::FaultInjected
         && let Some(advice) = fault_advice(model, may_heal)

@@ -16,15 +16,12 @@ use ratatui::layout::Margin;
 
 use crate::{
     lists,
-    model::{Hit, Model, range::Range},
+    model::{Hit, Model, production, range::Range},
     style::text::{fit_name, rate, with_commas, wrap},
-    views::{
-        bars::verdict,
-        widgets::{
-            canvas::{Canvas, Line, Span},
-            graph::sparkline,
-            table::{Column, Table, tint_row},
-        },
+    views::widgets::{
+        canvas::{Canvas, Line, Span},
+        graph::sparkline,
+        table::{Column, Table, tint_row},
     },
 };
 
@@ -193,7 +190,7 @@ fn state(model: &Model, queue: &Queue<'_>) -> (Tone, String) {
         return (Tone::Bad, format!("{group}{}", queue.group.state));
     }
     if let Some(problem) = queue.problem {
-        return (verdict::tone(problem), problem.kind.name().replace('_', " "));
+        return (production::tone(problem), problem.kind.name().replace('_', " "));
     }
     let (tone, word) = match queue.status {
         Some(status) if status.paused => (Tone::Plain, "paused"),

@@ -75,7 +75,7 @@ pub(crate) fn draw(model: &Model, queues: &[Queue<'_>], mut canvas: Canvas<'_>) 
     let left = LEGEND_CELLS + AXIS_CELLS;
     let plot = |area: Rect| Rect { x: area.x + left, width: area.width.saturating_sub(left + 1), ..area };
     let range = Range::of_overview(world);
-    let series = world.work_series(range.ms / 1000, plot(inside).width.into());
+    let series = world.work_series(range.ms / 1000, 0, plot(inside).width.into());
     let values = |metric: fn(&Work) -> f64| series.iter().map(move |work| work.as_ref().map(metric));
     let highest = |work: &Work| if is_mirrored { work.completed.max(work.submitted) } else { work.completed };
     let top = scale(graph::ceiling(series.iter().flatten().map(highest)));

@@ -17,7 +17,10 @@ use ratatui::{
 
 use crate::{
     model::{Drawn, Hit, text_field::Field},
-    style::{text::wrap, theme::Skin},
+    style::{
+        text::{shorten, wrap},
+        theme::Skin,
+    },
 };
 
 /// Resets a cell's style, except for its background.
@@ -25,7 +28,7 @@ const ONLY_BACKGROUND: Style = Style::new().fg(Color::Reset).remove_modifier(Mod
 
 /// Returns true if we know that a character takes exactly one cell. This covers printable ASCII and our own symbols.
 fn fills_one_cell(character: char) -> bool {
-    matches!(character, ' '..='~' | '·' | '←'..='↓' | '\u{2500}'..='\u{25fc}' | '×' | '≠' | '−' | '★' | '✓' | '✗' | '‖')
+    matches!(character, ' '..='~' | '·' | '…' | '←'..='↓' | '\u{2500}'..='\u{25fc}' | '×' | '≠' | '−' | '★' | '✓' | '✗' | '‖')
 }
 
 /// A rectangle of the screen to draw on. Rows and columns are relative to its upper left corner.
@@ -142,6 +145,17 @@ impl<'a> Canvas<'a> {
         self.buf.cell(position).is_some_and(|cell| cell.symbol().chars().any(is_text))
     }
 
+    /// Returns true if a cell has nothing but a blank, a line or a part of a graph.
+    pub(in crate::views) fn is_blank_or_line(&self, position: Position) -> bool {
+        let is_text = |x: u16| self.has_word(Position { x, ..position });
+        let is_line = |character: char| matches!(character, '-' | '.' | '#' | '|' | '\u{2500}'..='\u{259f}');
+        match self.buf.cell(position).map(|cell| cell.symbol()) {
+            Some(" ") => !is_text(position.x.saturating_sub(1)) || !is_text(position.x + 1),
+            Some(symbol) => symbol.chars().all(is_line) && !is_text(position.x.saturating_sub(1)),
+            None => false,
+        }
+    }
+
     /// Applies a style, such as a background colour, to the whole canvas.
     pub(in crate::views) fn fill(&mut self, style: Style) {
         if style != Style::new() {
@@ -209,10 +223,24 @@ pub(in crate::views) fn scroll_offset(count: usize, rows: usize, cursor: usize) 
 /// Wraps text into lines of at most `max_width` cells. The first line starts with the label, and the others are
 /// indented to match.
 pub(in crate::views) fn wrap_with_label(label: Span<'static>, text: &Span<'_>, max_width: usize) -> Vec<Line<'static>> {
+    wrap_within(label, text, max_width, usize::MAX)
+}
+
+/// Like [`wrap_with_label`], but returns at most `rows` lines. A text that needs more is shortened.
+pub(in crate::views) fn wrap_within(
+    label: Span<'static>,
+    text: &Span<'_>,
+    max_width: usize,
+    rows: usize,
+) -> Vec<Line<'static>> {
     let indent = Span::raw(" ".repeat(label.width()));
     let labels = std::iter::once(label).chain(std::iter::repeat(indent.clone()));
-    let parts = wrap(&text.content, max_width.saturating_sub(indent.width()));
-    labels.zip(parts).map(|(label, part)| Line::from(vec![label, Span::styled(part, text.style)])).collect()
+    let cells = max_width.saturating_sub(indent.width());
+    let mut parts = wrap(&text.content, cells);
+    if (1..parts.len()).contains(&rows) {
+        parts[rows - 1] = shorten(&parts[rows - 1..].join(" "), cells);
+    }
+    labels.zip(parts).take(rows).map(|(label, part)| Line::from(vec![label, Span::styled(part, text.style)])).collect()
 }
 
 /// Returns a field's text before, at and after its cursor. If the text exceeds `max_width` cells, its beginning is cut
