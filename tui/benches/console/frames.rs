@@ -23,7 +23,7 @@ const FRAME_MS: u64 = 33;
 const WARM_UP_MS: u64 = 20_000;
 
 /// A terminal that discards its output.
-struct Discard;
+pub(crate) struct Discard;
 
 impl Write for Discard {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
@@ -35,13 +35,13 @@ impl Write for Discard {
     }
 }
 
-fn terminal((width, height): (u16, u16)) -> Terminal<CrosstermBackend<Discard>> {
+pub(crate) fn terminal((width, height): (u16, u16)) -> Terminal<CrosstermBackend<Discard>> {
     let viewport = Viewport::Fixed(Rect::new(0, 0, width, height));
     Terminal::with_options(CrosstermBackend::new(Discard), TerminalOptions { viewport })
         .expect("a fixed viewport needs no terminal")
 }
 
-fn draw_us(terminal: &mut Terminal<CrosstermBackend<Discard>>, headless: &Headless) -> f64 {
+pub(crate) fn draw_us(terminal: &mut Terminal<CrosstermBackend<Discard>>, headless: &Headless) -> f64 {
     let start = Instant::now();
     terminal.draw(|frame| headless.draw(frame)).expect("writing cannot fail");
     start.elapsed().as_secs_f64() * 1e6

@@ -10,6 +10,7 @@
 //! | file | content |
 //! |---|---|
 //! | `frames` | time of a frame: full redraw, and a typical change |
+//! | `history` | time of a key press in History, with seven days of events |
 //! | `binary` | the program in a terminal: start, CPU, latency, memory |
 //! | `nodes` | fake nodes that send the events of busy ones |
 //! | `busy` | statuses and observations of a busy node |
@@ -20,14 +21,16 @@ mod busy;
 #[path = "../common/figures.rs"]
 mod figures;
 mod frames;
+mod history;
 mod memory;
 mod nodes;
 
 use self::figures::{Figure, Measure};
 
 /// All benchmarks by name.
-const ALL: [(&str, Measure); 6] = [
+const ALL: [(&str, Measure); 7] = [
     ("frames", frames::measure),
+    ("history", history::measure),
     ("start", binary::start),
     ("idle", binary::idle),
     ("picture", binary::picture),

@@ -18,7 +18,7 @@ use crate::{
 pub(crate) const CHILD: &str = "--measured";
 
 /// The time at which a headless console starts. The clocks of the nodes agree with it.
-const START_MS: u64 = 20_000 * 86_400_000 + 43_200_000;
+pub(crate) const START_MS: u64 = 20_000 * 86_400_000 + 43_200_000;
 
 const HOUR_MS: u64 = 3_600_000;
 
