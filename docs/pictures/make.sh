@@ -15,7 +15,7 @@ draw() {
   "$program" --config /dev/null --theme dark replay demo.jsonl --svg "$1.svg" --size "$2" --at "$3" --keys "$4"
 }
 
-draw votes 80x24 1700ms '3'
+draw votes 80x24 1700ms '3 m'
 
 RAFTDECK=$program ./overview.sh
 RAFTDECK=$program ./slow-motion.sh
