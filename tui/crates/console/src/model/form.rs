@@ -178,7 +178,7 @@ pub(crate) struct Form {
     /// The values with which the form was opened, by the names of their fields.
     pub(crate) initial: BTreeMap<String, String>,
     /// The task whose boxes the submit form has.
-    pub(crate) task: Option<wire::Task>,
+    pub(crate) task: Option<Box<wire::Task>>,
     /// What was typed for the arguments of other tasks, by name.
     pub(crate) typed_arguments: BTreeMap<String, String>,
 }

@@ -44,7 +44,7 @@ impl Form {
         self.show_options(task.as_ref().and_then(|task| task.job.as_ref()), verbs);
         let same = self.entries.iter().position(|entry| (entry.part, &entry.label) == (focused.0, &focused.1));
         self.focused = same.unwrap_or(PAYLOAD);
-        self.task = task;
+        self.task = task.map(Box::new);
     }
 
     /// Puts these boxes, or else the payload's, after the handler.

@@ -149,8 +149,8 @@ fn bodies() -> impl Strategy<Value = Body> {
     ]
 }
 
-fn check_sessions(config: ProptestConfig) {
-    proptest!(config, |(
+fn check_sessions(config: &ProptestConfig) {
+    proptest!(config.clone(), |(
         from_split in any::<bool>(),
         view in proptest::sample::select(vec!["1", "2", "3", "4"]),
         session in proptest::collection::vec((bodies(), numbers()), 1..60),
@@ -185,7 +185,7 @@ fn check_sessions(config: ProptestConfig) {
 
 #[test]
 fn random_sessions_do_not_panic() {
-    check_sessions(ProptestConfig {
+    check_sessions(&ProptestConfig {
         rng_seed: proptest::test_runner::RngSeed::Fixed(1),
         ..ProptestConfig::with_cases(16)
     });
@@ -194,7 +194,7 @@ fn random_sessions_do_not_panic() {
 #[test]
 #[ignore = "96 sessions"]
 fn random_sessions_do_not_panic_in_a_long_run() {
-    check_sessions(ProptestConfig::with_cases(96));
+    check_sessions(&ProptestConfig::with_cases(96));
 }
 
 #[test]

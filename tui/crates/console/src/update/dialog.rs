@@ -225,7 +225,7 @@ fn submit_form(model: &mut Model, mut form: Form) -> Vec<Effect> {
 pub(super) fn fit_form_to_task(model: &mut Model) {
     let Some(Dialog::Form(form)) = &model.dialog else { return };
     let task = model.task_of(form);
-    if *form.spec != SUBMIT || task == form.task.as_ref() {
+    if *form.spec != SUBMIT || task == form.task.as_deref() {
         return;
     }
     let task = task.cloned();
