@@ -23,7 +23,7 @@ const RECORDS_MAX: usize = 5_000;
 /// Journals of 0.7.0 and earlier do not mark transfers. There, a shorter period without a leader counts as one.
 const UNMARKED_TRANSFER_MS_MAX: u64 = 250;
 /// A planned stop shorter than this is just a restart, not an incident.
-const RESTART_MS_MAX: u64 = 3_000;
+pub(crate) const RESTART_MS_MAX: u64 = 3_000;
 
 /// Maximum time between a cause and its effect being noticed.
 const RELATED_MS: u64 = 30_000;
@@ -355,12 +355,21 @@ fn merge_overlapping(all: Vec<Incident>) -> Vec<Incident> {
 fn nest_effects(mut all: Vec<Incident>) -> Vec<Incident> {
     let starts = Vec::from_iter(all.iter().map(Incident::since_ms));
     let relatives = effects::Relatives::of(all.iter().map(|incident| &incident.finding));
-    let causes = Vec::from_iter(all.iter().map(|effect| {
+    let mut causes = Vec::from_iter(all.iter().map(|effect| {
         // Only an incident that began within `RELATED_MS` of the effect can be its cause.
         let first = starts.partition_point(|ms| ms.saturating_add(RELATED_MS) < effect.since_ms());
         let end = starts.partition_point(|ms| *ms <= effect.since_ms().saturating_add(RELATED_MS));
         relatives.find(&effect.finding, first..end, |cause| all[cause].subsumes(effect))
     }));
+    // A node that had fallen silent well before an incident is one of its causes, whatever was seen of it later.
+    for (position, silent) in all.iter().enumerate().filter(|(_, incident)| incident.finding.kind == Kind::Silent) {
+        let root = &all[effects::root(&causes, position)];
+        let is_own = |other: &Incident| other.finding.object == silent.finding.object;
+        if !is_own(root) && silent.since_ms().saturating_add(RESTART_MS_MAX) < root.since_ms() {
+            let precise = causes[position].filter(|cause| is_own(&all[*cause])).unwrap_or(position);
+            causes[precise] = None;
+        }
+    }
     let roots = Vec::from_iter((0..all.len()).map(|position| effects::root(&causes, position)));
     for (position, root) in roots.iter().enumerate().filter(|(position, root)| position != *root) {
         let effect = all[position].finding.clone();

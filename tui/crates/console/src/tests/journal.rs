@@ -96,6 +96,16 @@ fn a_partition_of_a_follower_begins_with_its_silence_and_costs_no_leader() {
 }
 
 #[test]
+fn a_node_that_froze_before_the_quorum_was_lost_keeps_its_incident() {
+    let mut console = TestConsole::healthy();
+    load(&mut console, 2, vec![problem(1_000..24_000, Kind::Silent.problem(1, ""))]);
+    let seen_later = lost(12_000..25_000, wire::ProblemCause::NoAnswer, 1);
+    let outage = gap_with(10_000..25_000, |gap| gap.no_quorum = true);
+    load(&mut console, 3, vec![problem(10_100..25_000, Kind::CutOff.problem(3, "")), seen_later, outage]);
+    assert_eq!(incidents(&console), ["cluster no_quorum 10000..25000", "n1 no_answer 1000..25000"]);
+}
+
+#[test]
 fn an_outage_is_what_the_records_of_one_election_have_in_common() {
     let mut console = TestConsole::healthy();
     load(&mut console, 3, vec![gap_with(0..62_010, |gap| gap.no_quorum = true)]);
