@@ -8,6 +8,7 @@ use std::time::Duration;
 use clap::Args;
 use futures_util::future::join_all;
 use raftdeck_cluster::snapshot::{Node, Snapshot, Status};
+use raftdeck_cluster::world::chronicle::changes::KILL_COMMAND;
 use raftdeck_shared::wire::{KillFault, fault_spec::Fault};
 use serde::Serialize;
 use tonic::Code;
@@ -133,12 +134,7 @@ impl Kill {
 fn kill_with_signal(target: &Target, node: &Node) -> Result<u32, String> {
     let directory = target.local("kill --hard").map_err(|failure| failure.message().to_owned())?;
     let pid = directory.kill(&node.name)?;
-    audit::record(
-        directory,
-        directory.node(&node.name)?,
-        raftdeck_cluster::world::chronicle::changes::KILL_COMMAND,
-        &target.caller,
-    );
+    audit::record(directory, directory.node(&node.name)?, KILL_COMMAND, &target.caller);
     Ok(pid)
 }
 

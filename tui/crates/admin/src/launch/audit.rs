@@ -2,6 +2,7 @@
 
 use std::{fs::File, io};
 
+use raftdeck_cluster::world::chronicle::changes::ON_ITS_MACHINE;
 use raftdeck_shared::{
     audit,
     cluster::NodeEntry,
@@ -16,7 +17,7 @@ use crate::caller::Caller;
 pub fn record(directory: &ClusterDirectory, node: &NodeEntry, command: &str, caller: &Caller) {
     let at_ms = now_ms();
     let request = OperatorRequest {
-        from: format!("uid {} on its machine", rustix::process::getuid().as_raw()),
+        from: format!("uid {}{ON_ITS_MACHINE}", rustix::process::getuid().as_raw()),
         local_command: command.into(),
         outcome: audit::DONE.into(),
         id: audit::id(at_ms, &format!("p{}", node.id.0), std::process::id().into()),

@@ -10,6 +10,7 @@ use std::{
 
 use clap::Args;
 use futures_util::future::join_all;
+use raftdeck_cluster::world::chronicle::changes::RESTART_COMMAND;
 use raftdeck_cluster::{
     health::{
         Disruption,
@@ -207,12 +208,7 @@ async fn restart(target: &Target, directory: &ClusterDirectory, node: &NodeEntry
     ready::adopt(directory, node).await;
     let _notice = directory.notify_if_draining_is_slow(target.caller.clone());
     let started = directory.restart_node(&node.name)?;
-    crate::launch::audit::record(
-        directory,
-        node,
-        raftdeck_cluster::world::chronicle::changes::RESTART_COMMAND,
-        &target.caller,
-    );
+    crate::launch::audit::record(directory, node, RESTART_COMMAND, &target.caller);
     ready::wait_for_node(directory, node, &started).await?;
     Ok(started.process.pid)
 }

@@ -1,7 +1,10 @@
 //! Loads the nodes' journals, the logs of notable events that they keep. These tell us what happened before the console
 //! opened, and in groups that it is not watching.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use raftdeck_shared::{
     audit,
@@ -26,8 +29,19 @@ const RECORDS_MAX: usize = 30_000;
 pub struct Journal {
     pub(super) observations: BTreeMap<Stamp, Arc<Observation>>,
     pub(super) history: History,
-    /// False in a lesson, a recording and a simulation, and if the user may not read the journals.
-    pub(super) is_loaded: bool,
+    /// The nodes whose journals have been read.
+    nodes: BTreeSet<NodeId>,
+}
+
+impl Journal {
+    /// Returns false in a lesson, a recording and a simulation, and if the user may not read the journals.
+    pub fn is_loaded(&self) -> bool {
+        !self.nodes.is_empty()
+    }
+
+    pub fn has(&self, node: NodeId) -> bool {
+        self.nodes.contains(&node)
+    }
 }
 
 impl World {
@@ -51,7 +65,7 @@ impl World {
             }
             let journal = Arc::make_mut(&mut self.journal);
             journal.history.add(node.0, record);
-            journal.is_loaded = true;
+            journal.nodes.insert(node);
             self.chronicle.take();
             if let Some(observation) = record.observation.clone().map(Arc::new) {
                 journal.observations.insert(Stamp::of(&observation), Arc::clone(&observation));

@@ -21,6 +21,7 @@ impl ArgumentType {
             "datetime" | "datetime.datetime" | "UUID" | "uuid.UUID" | "Decimal" | "decimal.Decimal" => {
                 ArgumentType::Text
             }
+            name if name.trim_start_matches("typing.").starts_with("Literal['") => ArgumentType::Text,
             "date" | "datetime.date" => ArgumentType::Date,
             "int" | "i8" | "i16" | "i32" | "i64" | "u8" | "u16" | "u32" | "u64" | "usize" => ArgumentType::WholeNumber,
             "float" | "f32" | "f64" => ArgumentType::Number,
@@ -74,6 +75,7 @@ mod tests {
             ("float", "79.90", Some("79.90")),
             ("float", "NaN", None),
             ("bool", "yes", None),
+            ("Literal['a', 'b']", "b", Some(r#""b""#)),
             ("datetime.date", "2027-01-31", Some(r#""2027-01-31""#)),
             ("date", "2027-02-30", None),
             ("list[int]", "[1, 2]", Some("[1, 2]")),

@@ -36,7 +36,7 @@ pub(crate) static SECTIONS: [Section; 5] = [
     Section { title: "Jobs", more: "", binding: "jobs", tabs: &[Tab::View(View::Jobs)] },
     Section {
         title: "Queues",
-        more: " & keys",
+        more: ", keys",
         binding: "queues",
         tabs: &[Tab::View(View::Queues), Tab::View(View::Flow), Tab::View(View::Keys)],
     },

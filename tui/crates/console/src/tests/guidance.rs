@@ -26,7 +26,7 @@ fn each_view_keeps_its_key_and_is_a_tab_of_one_section() {
         console.press(KeyCode::Char(key));
         assert_eq!(console.model.tab(), Tab::View(view));
         assert_eq!(SECTIONS.iter().filter(|section| section.tabs.contains(&Tab::View(view))).count(), 1);
-        assert!(console.draw(80, 24).contains(" 1 Overview  2 Raft  3 History  4 Jobs  5 Queues & keys "));
+        assert!(console.draw(80, 24).contains(" 1 Overview  2 Raft  3 History  4 Jobs  5 Queues, keys "));
 
         console.keys("v");
         assert_eq!(console.model.tab(), Tab::Picture, "from {view:?}");

@@ -185,7 +185,7 @@ fn a_lost_quorum_belongs_to_the_last_node_that_went_down_and_ends_with_a_return(
     journals.elect(90_800, 7, 2, &[1, 3]);
     journals.gap(30_000..90_800, 7, true);
     let expected = [
-        "n3 crashed > no quorum for 60s, then n2 won term 7 > down for 60s",
+        "n3 crashed > no quorum for 60s, then n2 won term 7 > down for up to 60s",
         "n3 started again > n2 won term 7 after 800ms",
     ];
     assert_eq!(episodes(&journals.console())[3..5], expected);
@@ -203,6 +203,34 @@ fn a_frozen_leader_is_the_cause_although_it_is_noticed_after_the_election() {
     assert_eq!(episodes(&console)[1..], expected);
     let lane = &console.model.live.chronicle().lanes[&NodeId(1)];
     assert_eq!(lane.columns(&(START_MS + 70_000..START_MS + 80_000), 1), [Some(State::Follower(Term(7)))]);
+}
+
+#[test]
+fn a_rolling_restart_has_an_episode_for_each_node_and_a_full_stop_has_one() {
+    let mut journals = Journals::default();
+    journals.elect(1_000, 5, 1, &[2, 3]);
+    (2..=3).for_each(|node| journals.down(node, node * 1_000 + 20_000..node * 1_000 + 20_400, false));
+    (1..=5).for_each(|node| journals.down(node, 50_000 + node..59_000, false));
+    // The leader hands over as it stops.
+    journals.elect(50_010, 6, 3, &[2, 4]);
+    journals.elect(59_500, 7, 2, &[3, 4]);
+    journals.gap(50_020..59_500, 7, true);
+    let expected = [
+        "n2 was restarted > down for 400ms",
+        "n3 was restarted > down for 400ms",
+        "5 nodes were stopped > no quorum for 9.4s, then n2 won term 7 > down for 8.9s",
+        "The cluster started again > n2 won term 7 after 500ms",
+    ];
+    assert_eq!(episodes(&journals.console())[1..], expected);
+}
+
+#[test]
+fn history_says_whose_journals_it_lacks() {
+    let mut journals = Journals::default();
+    journals.elect(1_000, 7, 2, &[1, 3]);
+    let mut console = journals.console();
+    console.keys("3");
+    assert!(console.draw(80, 24).contains("incomplete: no journal from n4 n5"));
 }
 
 #[test]

@@ -55,7 +55,11 @@ pub(super) fn find(sources: &Sources<'_>) -> Vec<Cause> {
     let mut changes = Vec::from_iter(sources.world.changes());
     changes.reverse();
     let teller = Teller { sources, changes: &changes };
-    let are_together = |a: &Down, b: &Down| a.ending == b.ending && b.period.since_ms - a.period.since_ms < TOGETHER_MS;
+    let are_together = |a: &Down, b: &Down| {
+        (a.ending, a.is_restart()) == (b.ending, b.is_restart())
+            && b.period.since_ms - a.period.since_ms < TOGETHER_MS
+            && b.period.since_ms < a.period.end_ms()
+    };
     let mut all = Vec::from_iter(sources.downs.chunk_by(are_together).map(|downs| teller.down(downs)));
     all.extend(teller.starts());
     all.extend(sources.faults.iter().map(|fault| teller.fault(fault)));
@@ -131,6 +135,12 @@ impl Teller<'_> {
         nearest.map(|change| change.who.clone())
     }
 
+    fn restarter(&self, at_ms: u64, nodes: &BTreeSet<NodeId>) -> Option<String> {
+        let restarts =
+            |change: &Change<'_>| change.request.local_command == RESTART_COMMAND && nodes.contains(&change.node);
+        self.who(at_ms, ActionKind::Start, restarts)
+    }
+
     fn down(&self, downs: &[Down]) -> Cause {
         let world = self.sources.world;
         let Down { period: Period { since_ms, .. }, ending, .. } = downs[0];
@@ -145,13 +155,23 @@ impl Teller<'_> {
         let (row, label, cause) = match (killer, ending) {
             (Some(who), _) => (Row::Commands, format!("kill {names}"), format!("{who} killed {names}")),
             (None, Ending::Killed) => (Row::Commands, format!("kill {names}"), format!("{names} {was} killed")),
+            (None, Ending::Stopped) if downs[0].is_restart() => {
+                let cause = match self.restarter(downs[0].period.end_ms(), &nodes) {
+                    Some(who) => format!("{who} restarted {names}"),
+                    None => format!("{names} {was} restarted"),
+                };
+                (Row::Commands, format!("restart {names}"), cause)
+            }
             (None, Ending::Stopped) => (Row::Commands, format!("stop {names}"), format!("{names} {was} stopped")),
-            (None, Ending::Crashed) => (Row::None, String::new(), format!("{names} crashed")),
+            (None, Ending::Crashed | Ending::CrashedUnseen) => (Row::None, String::new(), format!("{names} crashed")),
             (None, Ending::Unknown) => (Row::None, String::new(), format!("{names} went down")),
         };
         let until_ms = downs.iter().map(|down| down.period.end_ms()).max().filter(|until_ms| *until_ms != u64::MAX);
         let has_left = nodes.iter().all(|node| world.by_id(*node).is_some_and(|node| world.has_left(node)));
         let outcome = match until_ms {
+            Some(until_ms) if ending == Ending::CrashedUnseen => {
+                format!("down for up to {}", format_span_ms(until_ms - since_ms))
+            }
             Some(until_ms) => format!("down for {}", format_span_ms(until_ms - since_ms)),
             None if has_left => "it has left the cluster".into(),
             None => "still down".into(),
@@ -169,7 +189,9 @@ impl Teller<'_> {
             let recent = returns.range((at_ms.saturating_sub(TOGETHER_MS), NodeId(0))..=(at_ms, NodeId(u64::MAX)));
             recent.into_iter().any(|(_, other)| *other == node)
         };
-        let mut starts = Vec::from_iter(returns.iter().map(|(at_ms, node)| (*at_ms, *node, true)));
+        // A restart is one episode.
+        let later = sources.downs.iter().filter(|down| !down.is_restart());
+        let mut starts = Vec::from_iter(later.filter_map(|down| Some((down.period.until_ms?, down.node, true))));
         for o in &sources.observations {
             if matches!(o.what, Some(What::NodeStarted(_))) && !is_return(o.at_ms, NodeId(o.node)) {
                 starts.push((o.at_ms, NodeId(o.node), false));
@@ -181,9 +203,7 @@ impl Teller<'_> {
             let nodes = BTreeSet::from_iter(together.iter().map(|(_, node, _)| *node));
             let is_all = nodes.len() > 1 && nodes.len() >= sources.world.members();
             let names = if is_all { "The cluster".to_owned() } else { sources.names(&nodes) };
-            let restarts =
-                |change: &Change<'_>| change.request.local_command == RESTART_COMMAND && nodes.contains(&change.node);
-            let cause = match self.who(at_ms, ActionKind::Start, restarts) {
+            let cause = match self.restarter(at_ms, &nodes) {
                 Some(who) if is_again => format!("{who} restarted {}", sources.names(&nodes)),
                 _ if is_again => format!("{names} started again"),
                 _ => format!("{names} started"),

@@ -14,6 +14,9 @@ use crate::world::{World, events::event_text::caller};
 pub const KILL_COMMAND: &str = "kill --hard";
 pub const RESTART_COMMAND: &str = "restart";
 
+/// Follows the user of a local command.
+pub const ON_ITS_MACHINE: &str = " on its machine";
+
 /// One command may send the same request to several nodes or groups within this time.
 const SAME_COMMAND_MS: u64 = 2_000;
 
@@ -77,7 +80,7 @@ impl World {
         if !request.local_command.is_empty() || matches!(request.request, Some(Request::Snapshot(_))) {
             what = format!("{what} ({})", self.name(node));
         }
-        let who = clean(caller(request));
+        let who = clean(caller(request).trim_end_matches(ON_ITS_MACHINE));
         Some(Change {
             at_ms: observation.at_ms,
             who,

@@ -13,7 +13,11 @@ use raftdeck_shared::{
 };
 
 use super::Period;
-use crate::{diagnosis::incidents::Incident, faults, world::World};
+use crate::{
+    diagnosis::incidents::{Incident, RESTART_MS_MAX},
+    faults,
+    world::World,
+};
 
 /// A node that has crashed may have run this long after the last record in its journal.
 const UNRECORDED_MS: u64 = 6_000;
@@ -22,6 +26,8 @@ const UNRECORDED_MS: u64 = 6_000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Ending {
     Unknown,
+    /// It has crashed some time after its last record, and no peer saw when.
+    CrashedUnseen,
     Crashed,
     Stopped,
     Killed,
@@ -32,6 +38,13 @@ pub(super) struct Down {
     pub(super) node: NodeId,
     pub(super) period: Period,
     pub(super) ending: Ending,
+}
+
+impl Down {
+    /// Returns true if the node was stopped and came back at once.
+    pub(super) fn is_restart(&self) -> bool {
+        self.ending == Ending::Stopped && self.period.end_ms() < self.period.since_ms.saturating_add(RESTART_MS_MAX)
+    }
 }
 
 /// Returns the periods, oldest first.
@@ -54,11 +67,16 @@ pub(super) fn find(world: &World, observations: &[&Arc<Observation>], incidents:
     for (node, downtime) in world.journal.history.downtimes() {
         let latest_ms = downtime.since_ms.saturating_add(UNRECORDED_MS).min(downtime.until_ms);
         let missed = missed_by_peers.range((node, downtime.since_ms)..).next();
-        let since_ms = match missed {
-            Some(&(peer, at_ms)) if peer == node && at_ms < latest_ms => at_ms,
-            _ => downtime.since_ms,
+        let seen_ms = match missed {
+            Some(&(peer, at_ms)) if peer == node && at_ms < latest_ms => Some(at_ms),
+            _ => None,
         };
-        ends.push((node, since_ms, if downtime.crashed { Ending::Crashed } else { Ending::Stopped }));
+        let ending = match (downtime.crashed, seen_ms) {
+            (false, _) => Ending::Stopped,
+            (true, Some(_)) => Ending::Crashed,
+            (true, None) => Ending::CrashedUnseen,
+        };
+        ends.push((node, seen_ms.unwrap_or(downtime.since_ms), ending));
         starts.insert((node, downtime.until_ms));
     }
     // The journal of a node that is still down cannot be read.
@@ -67,7 +85,7 @@ pub(super) fn find(world: &World, observations: &[&Arc<Observation>], incidents:
         ends.extend(node.map(|node| (node, incident.since_ms(), Ending::Unknown)));
     }
     for (node, loss) in &world.witnessed.losses {
-        if loss.until_ms.is_none() || !world.journal.is_loaded {
+        if loss.until_ms.is_none() || !world.journal.is_loaded() {
             ends.push((*node, loss.since_ms, Ending::Unknown));
             starts.extend(loss.until_ms.map(|until_ms| (*node, until_ms)));
         }

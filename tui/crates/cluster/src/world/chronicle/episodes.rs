@@ -91,6 +91,8 @@ pub(super) fn tell(sources: &Sources<'_>, wins: &Wins, takeovers: &[Takeover]) -
     let teller = Teller::new(sources, wins);
     let mut causes = causes::find(sources);
     let mut episodes = Vec::new();
+    // For each cause that has an outcome of this kind: the takeover.
+    let mut explained: BTreeMap<usize, &Takeover> = BTreeMap::new();
     for takeover in takeovers {
         let campaigns = teller.campaigns(takeover);
         let outcome = teller.outcome(takeover, campaigns.as_ref());
@@ -101,11 +103,12 @@ pub(super) fn tell(sources: &Sources<'_>, wins: &Wins, takeovers: &[Takeover]) -
             episode.outcome = format!("{} won term {} after {after}", sources.world.name(win.node), win.term.0);
             episode.campaigns.clone_from(&campaigns);
         }
-        match teller.cause_of(takeover, &causes) {
+        match teller.cause_of(takeover, &causes, &explained) {
             Some(index) => {
                 let cause = &mut causes[index];
                 let before = std::mem::replace(&mut cause.episode.outcome, outcome);
-                if cause.effect == Effect::Disrupts {
+                let earlier = explained.insert(index, takeover);
+                if earlier.is_none() && cause.effect == Effect::Disrupts {
                     cause.episode.length = before;
                 }
                 cause.episode.has_hit_leader =
@@ -174,17 +177,18 @@ impl<'a> Teller<'a> {
         self.sources.world.clock.span_ms(a_ms.min(b_ms), a_ms.max(b_ms)) <= within_ms
     }
 
-    /// Returns the index of the nearest cause that can explain a takeover.
-    fn cause_of(&self, takeover: &Takeover, causes: &[Cause]) -> Option<usize> {
+    /// Returns the index of the nearest cause that can explain a takeover. A cause has one outcome, and an outage
+    /// replaces a handover.
+    fn cause_of(&self, takeover: &Takeover, causes: &[Cause], explained: &BTreeMap<usize, &Takeover>) -> Option<usize> {
         let since_ms = takeover.period.since_ms;
         let leaders = Vec::from_iter(takeover.groups.iter().map(|group| self.wins.before(*group, since_ms)));
         let explains = |cause: &Cause| match cause.effect {
-            _ if cause.episode.campaigns.is_some() => false,
             Effect::Elects => takeover.lack != Lack::Quorum,
             Effect::Disrupts if takeover.lack == Lack::Quorum => true,
             Effect::Disrupts => leaders.iter().any(|win| win.is_none_or(|win| cause.nodes.contains(&win.node))),
             Effect::Repairs | Effect::None => false,
         };
+        let is_free = |index: &usize| explained.get(index).is_none_or(|own| takeover.is_outage() && !own.is_outage());
         let middle = causes.partition_point(|cause| cause.episode.at_ms <= since_ms);
         let is_near = |index: &usize| self.are_near(causes[*index].episode.at_ms, since_ms, CAUSE_WITHIN_MS);
         // A problem may only be noticed after the election.
@@ -194,7 +198,8 @@ impl<'a> Teller<'a> {
         };
         let later = (middle..causes.len()).take_while(is_near).filter(is_in_time);
         let near = (0..middle).rev().take_while(is_near).chain(later);
-        near.filter(|index| explains(&causes[*index]))
+        near.filter(is_free)
+            .filter(|index| explains(&causes[*index]))
             .min_by_key(|index| causes[*index].episode.at_ms.abs_diff(since_ms))
     }
 

@@ -109,7 +109,7 @@ fn add_roles(sources: &Sources<'_>, wins: &Wins, lanes: &mut BTreeMap<NodeId, La
             // A journal without a change of role shows that there was none.
             let status = world.by_id(node).and_then(|node| node.last_status());
             let started_ms = status.map_or(seen_ms, |status| status.at_ms.saturating_sub(status.uptime_ms));
-            lane.roles.push((if world.journal.is_loaded { started_ms.min(seen_ms) } else { seen_ms }, state));
+            lane.roles.push((if world.journal.is_loaded() { started_ms.min(seen_ms) } else { seen_ms }, state));
         }
     }
     lanes.values_mut().for_each(|lane| lane.roles.sort_by_key(|(at_ms, _)| *at_ms));

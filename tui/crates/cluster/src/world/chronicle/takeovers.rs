@@ -76,7 +76,7 @@ pub enum Lack {
 pub struct Takeover {
     pub period: Period,
     pub lack: Lack,
-    pub(super) groups: BTreeSet<GroupId>,
+    pub groups: BTreeSet<GroupId>,
     /// The election that has ended it in the selected group.
     pub(super) win: Option<Win>,
 }
@@ -101,7 +101,7 @@ pub(super) fn find(sources: &Sources<'_>, wins: &Wins) -> Vec<Takeover> {
         all.push(Takeover { period: Period::of_incident(incident), lack, groups, win: None });
     }
     // A journal knows a handover from an outage, so with journals the console only adds the outage that still lasts.
-    let ended = world.witnessed.outages.iter().filter(|_| !world.journal.is_loaded);
+    let ended = world.witnessed.outages.iter().filter(|_| !world.journal.is_loaded());
     let lasting = world.leadership.lost.map(|lost| (selected, Period { since_ms: lost.unix_ms, until_ms: None }));
     for (group, period) in ended.copied().chain(lasting) {
         if !all.iter().any(|known| known.period.overlaps(period)) {

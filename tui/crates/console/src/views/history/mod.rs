@@ -6,7 +6,7 @@ mod labels;
 mod lanes;
 mod timeline;
 
-use raftdeck_cluster::world::overview::Overview;
+use raftdeck_cluster::world::{node::Node, overview::Overview};
 use raftdeck_text::tone::Tone;
 use ratatui::layout::Rect;
 
@@ -16,7 +16,7 @@ use super::{
     widgets::canvas::{Canvas, Line},
 };
 use crate::model::{
-    Hit, Model,
+    Hit, Model, Source,
     history::{HistoryView, RANGES},
 };
 
@@ -79,7 +79,8 @@ pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
 
     let mut below = canvas.below(1 + rows.timeline.total());
     let filter = model.filter().map_or(String::new(), |filter| format!("/{}  ", filter.text));
-    let inside = below.frame("Episodes", Tone::Dim, &format!("{filter}oldest first"));
+    let (tone, note) = gaps(model).map_or((Tone::Dim, "oldest first".to_owned()), |gaps| (Tone::Warn, gaps));
+    let inside = below.frame("Episodes", tone, &format!("{filter}{note}"));
     let area = Rect { height: rows.episodes as u16, ..inside.area };
     episodes::draw(model, &view, below.region(area));
     below.join_to_frame_above();
@@ -89,6 +90,20 @@ pub(super) fn draw(model: &Model, overview: &Overview, mut canvas: Canvas<'_>) {
         Details { model, episode }.draw(last.below(0));
         last.join_to_frame_above();
     }
+}
+
+/// Says which nodes' past is only known from what the others saw, if any.
+fn gaps(model: &Model) -> Option<String> {
+    let world = &model.live;
+    if !matches!(model.source, Source::Cluster) || model.lesson.is_some() {
+        return None;
+    }
+    if !world.journal.is_loaded() {
+        return Some("no journal has been read".into());
+    }
+    let is_missing = |node: &&Node| !world.has_left(node) && !node.id.is_some_and(|id| world.journal.has(id));
+    let names = Vec::from_iter(world.nodes.iter().filter(is_missing).map(|node| &*node.name));
+    (!names.is_empty()).then(|| format!("incomplete: no journal from {}", names.join(" ")))
 }
 
 /// Draws the names of the ranges into the upper border.

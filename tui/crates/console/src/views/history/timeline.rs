@@ -211,7 +211,15 @@ fn draw_throughput(model: &Model, window: &Range<u64>, plot: Rect, mut canvas: C
     }
     let world = &model.live;
     let end_ago_s = world.now.unix_ms.saturating_sub(window.end) / 1000;
-    let series = world.work_series((window.end - window.start) / 1000, end_ago_s, plot.width.into());
+    let mut series = world.work_series((window.end - window.start) / 1000, end_ago_s, plot.width.into());
+    // The rates are means over several seconds, but nothing completes while no group has a leader.
+    let groups = world.listed_groups().len();
+    for outage in world.chronicle().outages.iter().filter(|outage| outage.groups.len() >= groups) {
+        let columns = outage.period.columns(window, series.len());
+        if columns.len() > 2 {
+            series[columns.start + 1..columns.end - 1].fill(None);
+        }
+    }
     let values = || series.iter().map(|work| work.map(|work| work.completed));
     let top = graph::ceiling(values().flatten());
     graph::draw_area(values(), top.max(f64::MIN_POSITIVE), Tone::Good, Growth::Up, canvas.region(plot));
