@@ -58,12 +58,12 @@ fn zoom(model: &mut Model, by: isize) {
 /// Replays the selected episode in the picture. One without a fault or an election opens the overview at its moment.
 fn replay(model: &mut Model) -> Result<(), String> {
     let episode = model.history_view().episode().ok_or("no episode is selected")?.clone();
-    let Some((_, end)) = model.history.span().filter(|_| model.can_replay(&episode)) else {
+    if !model.can_replay(&episode) {
         return Err(
-            "this episode cannot be replayed: the console has its messages only for the last minutes that it ran"
-                .into(),
+            "this episode cannot be replayed: the console was not open then, or it is over ten minutes old".into()
         );
-    };
+    }
+    let (_, end) = model.history.span().unwrap_or_default();
     let run_ms = |unix_ms: u64| end.run_ms.saturating_sub(end.unix_ms.saturating_sub(unix_ms));
     playback::seek(model, run_ms(episode.at_ms));
     playback::pause(model);

@@ -241,7 +241,7 @@ impl<'a> Teller<'a> {
         };
         let Some(until_ms) = takeover.period.until_ms else { return format!("{lack}{place} since then") };
         let length = format_span_ms(world.clock.span_ms(takeover.period.since_ms, until_ms));
-        let Some(win) = takeover.win.filter(|_| takeover.groups.len() == 1) else {
+        let (Some(win), 1) = (takeover.win, takeover.groups.len()) else {
             return format!("{lack}{place} for {length}");
         };
         let won = format!("{} won term {}{place}", world.name(win.node), win.term.0);

@@ -101,9 +101,10 @@ pub(super) fn find(sources: &Sources<'_>, wins: &Wins) -> Vec<Takeover> {
         all.push(Takeover { period: Period::of_incident(incident), lack, groups, win: None });
     }
     // A journal knows a handover from an outage, so with journals the console only adds the outage that still lasts.
-    let ended = world.witnessed.outages.iter().filter(|_| !world.journal.is_loaded());
+    let mut seen = if world.journal.is_loaded() { Vec::new() } else { Vec::from(world.witnessed.outages.clone()) };
     let lasting = world.leadership.lost.map(|lost| (selected, Period { since_ms: lost.unix_ms, until_ms: None }));
-    for (group, period) in ended.copied().chain(lasting) {
+    seen.extend(lasting);
+    for (group, period) in seen {
         if !all.iter().any(|known| known.period.overlaps(period)) {
             let has_quorum = period.until_ms.is_some() || world.health().has_quorum();
             let lack = if has_quorum { Lack::Leader } else { Lack::Quorum };
