@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use raftdeck_jobs::{Job, JobState};
+use raftdeck_jobs::{Fire, Job, JobState};
 use raftdeck_raft::NodeId;
 use raftdeck_replica::group::Input;
 use raftdeck_types::{LogTime, Millis};
@@ -118,7 +118,10 @@ impl Cluster {
         }
         for (name, _, state) in jobs.schedules_after("").filter(|(name, ..)| *name == EACH_SECOND) {
             let wait_ms = state.next_ms.unwrap_or(LogTime::ZERO) - machine.now();
-            if wait_ms > Millis(1_000) {
+            // The schedule passes over the times that it ran while the clocks were ahead.
+            let history = jobs.schedule_history(name).filter(|(_, fire)| *fire != Fire::Missed);
+            let passed = history.filter(|(time_ms, _)| machine.now() < *time_ms && Some(*time_ms) < state.next_ms);
+            if wait_ms > Millis(1_000 * (1 + passed.count() as u64)) {
                 return broken(format!("schedule {name} runs next in {wait_ms} ms"));
             }
         }
