@@ -1335,7 +1335,7 @@ class JobGroup(_message.Message):
     def __init__(self, state: _Optional[_Union[JobState, str]] = ..., handler: _Optional[str] = ..., error: _Optional[str] = ..., jobs: _Optional[int] = ..., newest: _Optional[int] = ..., pattern: _Optional[str] = ...) -> None: ...
 
 class Job(_message.Message):
-    __slots__ = ("id", "queue", "handler", "priority", "state", "attempt", "max_attempts", "submitted_at_ms", "submit_index", "run_at_ms", "finished_at_ms", "token", "deadline_ms", "worker", "completed_token", "cancel_requested", "error", "payload", "result", "payload_bytes", "history", "history_dropped", "timeout_ms", "retry_delay_ms", "started_at_ms", "ended_at_ms", "waits_for", "unique_key", "key", "weight", "expires_at_ms", "needs", "batch", "progress", "dependencies", "dependents", "schedule", "scheduled_at_ms", "cancelled_by", "wait_reason", "options")
+    __slots__ = ("id", "queue", "handler", "priority", "state", "attempt", "max_attempts", "submitted_at_ms", "submit_index", "run_at_ms", "finished_at_ms", "token", "deadline_ms", "worker", "completed_token", "cancel_requested", "error", "payload", "result", "payload_bytes", "history", "history_dropped", "timeout_ms", "retry_delay_ms", "started_at_ms", "ended_at_ms", "waits_for", "unique_key", "key", "weight", "expires_at_ms", "needs", "batch", "progress", "dependencies", "dependents", "schedule", "scheduled_at_ms", "cancelled_by", "wait_reason", "options", "result_bytes")
     ID_FIELD_NUMBER: _ClassVar[int]
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     HANDLER_FIELD_NUMBER: _ClassVar[int]
@@ -1377,6 +1377,7 @@ class Job(_message.Message):
     CANCELLED_BY_FIELD_NUMBER: _ClassVar[int]
     WAIT_REASON_FIELD_NUMBER: _ClassVar[int]
     OPTIONS_FIELD_NUMBER: _ClassVar[int]
+    RESULT_BYTES_FIELD_NUMBER: _ClassVar[int]
     id: int
     queue: str
     handler: str
@@ -1418,7 +1419,8 @@ class Job(_message.Message):
     cancelled_by: str
     wait_reason: str
     options: NewJob
-    def __init__(self, id: _Optional[int] = ..., queue: _Optional[str] = ..., handler: _Optional[str] = ..., priority: _Optional[int] = ..., state: _Optional[_Union[JobState, str]] = ..., attempt: _Optional[int] = ..., max_attempts: _Optional[int] = ..., submitted_at_ms: _Optional[int] = ..., submit_index: _Optional[int] = ..., run_at_ms: _Optional[int] = ..., finished_at_ms: _Optional[int] = ..., token: _Optional[int] = ..., deadline_ms: _Optional[int] = ..., worker: _Optional[str] = ..., completed_token: _Optional[int] = ..., cancel_requested: _Optional[bool] = ..., error: _Optional[str] = ..., payload: _Optional[bytes] = ..., result: _Optional[bytes] = ..., payload_bytes: _Optional[int] = ..., history: _Optional[_Iterable[_Union[JobEvent, _Mapping]]] = ..., history_dropped: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., retry_delay_ms: _Optional[int] = ..., started_at_ms: _Optional[int] = ..., ended_at_ms: _Optional[int] = ..., waits_for: _Optional[_Iterable[str]] = ..., unique_key: _Optional[str] = ..., key: _Optional[str] = ..., weight: _Optional[int] = ..., expires_at_ms: _Optional[int] = ..., needs: _Optional[_Iterable[str]] = ..., batch: _Optional[str] = ..., progress: _Optional[_Union[Progress, _Mapping]] = ..., dependencies: _Optional[_Iterable[_Union[Dependency, _Mapping]]] = ..., dependents: _Optional[_Iterable[int]] = ..., schedule: _Optional[str] = ..., scheduled_at_ms: _Optional[int] = ..., cancelled_by: _Optional[str] = ..., wait_reason: _Optional[str] = ..., options: _Optional[_Union[NewJob, _Mapping]] = ...) -> None: ...
+    result_bytes: int
+    def __init__(self, id: _Optional[int] = ..., queue: _Optional[str] = ..., handler: _Optional[str] = ..., priority: _Optional[int] = ..., state: _Optional[_Union[JobState, str]] = ..., attempt: _Optional[int] = ..., max_attempts: _Optional[int] = ..., submitted_at_ms: _Optional[int] = ..., submit_index: _Optional[int] = ..., run_at_ms: _Optional[int] = ..., finished_at_ms: _Optional[int] = ..., token: _Optional[int] = ..., deadline_ms: _Optional[int] = ..., worker: _Optional[str] = ..., completed_token: _Optional[int] = ..., cancel_requested: _Optional[bool] = ..., error: _Optional[str] = ..., payload: _Optional[bytes] = ..., result: _Optional[bytes] = ..., payload_bytes: _Optional[int] = ..., history: _Optional[_Iterable[_Union[JobEvent, _Mapping]]] = ..., history_dropped: _Optional[int] = ..., timeout_ms: _Optional[int] = ..., retry_delay_ms: _Optional[int] = ..., started_at_ms: _Optional[int] = ..., ended_at_ms: _Optional[int] = ..., waits_for: _Optional[_Iterable[str]] = ..., unique_key: _Optional[str] = ..., key: _Optional[str] = ..., weight: _Optional[int] = ..., expires_at_ms: _Optional[int] = ..., needs: _Optional[_Iterable[str]] = ..., batch: _Optional[str] = ..., progress: _Optional[_Union[Progress, _Mapping]] = ..., dependencies: _Optional[_Iterable[_Union[Dependency, _Mapping]]] = ..., dependents: _Optional[_Iterable[int]] = ..., schedule: _Optional[str] = ..., scheduled_at_ms: _Optional[int] = ..., cancelled_by: _Optional[str] = ..., wait_reason: _Optional[str] = ..., options: _Optional[_Union[NewJob, _Mapping]] = ..., result_bytes: _Optional[int] = ...) -> None: ...
 
 class Dependency(_message.Message):
     __slots__ = ("depth", "name", "handler", "state", "finished", "total")

@@ -2325,6 +2325,9 @@ pub struct Job {
     #[prost(message, optional, boxed, tag = "44")]
     #[serde(skip)]
     pub options: ::core::option::Option<::prost::alloc::boxed::Box<NewJob>>,
+    /// the size of `result`, also in a list without details
+    #[prost(uint64, tag = "45")]
+    pub result_bytes: u64,
 }
 /// A job, a batch or an event that a job waits for.
 #[derive(serde::Serialize, serde::Deserialize)]

@@ -31,7 +31,8 @@ YEARLY = "@yearly"
 COMMANDS = """
     status; problems; incidents; nodes; logs; doctor --output -; config show; config diff; members; groups; entries
     jobs; jobs --state failed; jobs --queue queue7; jobs --limit 1000; jobs --payload absent; jobs --summary; errors
-    jobs --export; schedules; schedule history schedule1; queues; limits; throttled; workers; backups; certificates
+    jobs --export; jobs --state waiting; schedules; schedule history schedule1; queues; limits; throttled; workers
+    tasks; backups; certificates
     users; tokens; share list; audit; cert check; keys get key/7; keys get key/ --prefix; services; locks; leases
     watches; faults; backup copy --force; snapshot n1; reload; lock mine -- true; elect mine -- true
     submit echo hi --wait; event nothing; pause queue1; resume queue1; limit queue1 --running 9; quiet admin/worker1
@@ -75,7 +76,9 @@ def stock(cluster: Cluster, scale: int) -> None:
             client.set_schedule(f"schedule{number}", YEARLY, HANDLER, queue=f"queue{number}")
             cluster.http("POST /v3/lease/grant", {"TTL": 3600})
     for number in range(OF_EACH_KIND * scale):
-        cluster.http(f"PUT /v1/workers/worker{number}", {"handlers": [HANDLER]})
+        task = {"handler": f"task{number}", "queue": f"queue{number}"}
+        worker = {"handlers": [HANDLER, task["handler"]], "tasks": [{"job": task}]}
+        cluster.http(f"PUT /v1/workers/worker{number}", worker)
 
 
 def client_of(cluster: Cluster) -> raftdeck.Client:
@@ -92,6 +95,9 @@ def commands(cluster: Cluster) -> Calls:
     for words in filter(None, map(str.strip, re.split("[;\n]", COMMANDS))):
         yield words, partial(cluster.run, words)
     [job, *_] = selected(cluster, "command")
+    yield "submit --wait-for", partial(cluster.run, f"submit echo hi --wait-for {job}")
+    yield "submit TASK", partial(cluster.run, "submit task1")
+    yield "forget", partial(cluster.run, "forget task2 queue2 --yes")
     yield "job ID", partial(cluster.run, f"job {job}")
     for action in ACTIONS:
         yield f"{action} ID", partial(cluster.run, f"{action} {job} --yes")

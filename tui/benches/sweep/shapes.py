@@ -3,13 +3,16 @@
 import base64
 import json
 import os
+import subprocess
 from collections.abc import Callable
 from pathlib import Path
 from statistics import median
 
-from bench_cluster import Cluster, encoded, seconds_of, started, until
+from bench_cluster import HANDLER, Cluster, Failure, encoded, seconds_of, started, until
 
 EXPORTED_JOBS = 100_000
+RESULTS = 300
+RESULT_BYTES = 60_000
 WATCHES = 50_000
 CHILDREN = 1000
 SNAPSHOT_MIB = 100
@@ -30,6 +33,28 @@ def export(programs: Path) -> Figures:
         exporting = seconds_of(lambda: (cluster.folder / "all.jsonl").write_text(cluster.run("jobs --export")))
         importing = seconds_of(lambda: cluster.run("submit --import all.jsonl"))
     return {"listing, s": listing, "export, s": exporting, "import, s": importing, "ratio": exporting / listing}
+
+
+def export_peak_mb(cluster: Cluster, count: int) -> float:
+    """Returns the peak memory of exporting this many jobs with large results."""
+    queue = f"results{count}"
+    cluster.submit({"queue": queue} for _ in range(count))
+    claim = {"worker": "sweep", "handlers": [HANDLER], "queues": [queue], "max_jobs": 100}
+    while jobs := cluster.http("POST /v1/claims", claim)["jobs"]:
+        for job in jobs:
+            result = os.urandom(RESULT_BYTES // 2).hex()
+            cluster.http(f"POST /v1/jobs/{job['id']}/ack", {"token": job["token"], "result": result})
+    with subprocess.Popen([*cluster.command, "jobs", "--export", "--queue", queue], stdout=subprocess.DEVNULL) as run:
+        _, status, usage = os.wait4(run.pid, 0)
+    if status != 0:
+        raise Failure("expected that the export succeeds")
+    return usage.ru_maxrss / 1000
+
+
+def results(programs: Path) -> Figures:
+    with started(programs) as cluster:
+        few, many = (export_peak_mb(cluster, count) for count in (RESULTS, 10 * RESULTS))
+    return {f"exporting {RESULTS} large results, MB": few, "ten times as many, MB": many, "ratio": many / few}
 
 
 def watches(programs: Path) -> Figures:
@@ -103,5 +128,5 @@ def snapshot(programs: Path) -> Figures:
 
 
 SHAPES: dict[str, Callable[[Path], Figures]] = {
-    shape.__name__: shape for shape in (export, watches, parents, chain, snapshot)
+    shape.__name__: shape for shape in (export, results, watches, parents, chain, snapshot)
 }

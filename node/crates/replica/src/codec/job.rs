@@ -31,6 +31,7 @@ pub fn job_to_wire(job: &Job, skipped: Skipped, with_details: bool) -> wire::Job
         payload: if with_details { job.payload.to_bytes() } else { Bytes::new() },
         result: if with_details { job.end.result.clone() } else { Bytes::new() },
         payload_bytes: job.payload_bytes() as u64,
+        result_bytes: job.end.result.len() as u64,
         history: if with_details { job.history.iter().map(event_to_wire).collect() } else { Vec::new() },
         history_dropped: job.history_dropped,
         timeout_ms: job.timeout_ms.map(u64::from),

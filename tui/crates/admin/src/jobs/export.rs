@@ -31,7 +31,8 @@ struct Page<'a> {
     group: &'a Client,
     ids: Range<u64>,
     jobs: u32,
-    payload_bytes: u64,
+    /// Of the payloads and results.
+    bytes: u64,
 }
 
 pub(super) async fn export(client: &Client, filter: &JobFilter, context: &Context) -> Result<Outcome, Failure> {
@@ -78,14 +79,15 @@ pub(super) async fn export(client: &Client, filter: &JobFilter, context: &Contex
 
 /// Adds a job to the last of a group's pages, which begin at `first`, or begins a page with it.
 fn add_to_pages<'a>(pages: &mut Vec<Page<'a>>, first: usize, group: &'a Client, job: &Job) {
-    // The rest of a reply is for results and the other fields.
-    let has_room = |page: &&mut Page<'_>| page.jobs < PAGE_JOBS && page.payload_bytes < PAGE_BYTES as u64 / 2;
+    // The rest of a reply is for the other fields.
+    let has_room = |page: &&mut Page<'_>| page.jobs < PAGE_JOBS && page.bytes < PAGE_BYTES as u64 / 2;
+    let bytes = job.payload_bytes + job.result_bytes;
     if let Some(page) = pages[first..].last_mut().filter(has_room) {
         page.ids.start = job.id;
         page.jobs += 1;
-        page.payload_bytes += job.payload_bytes;
+        page.bytes += bytes;
     } else {
-        pages.push(Page { group, ids: job.id..job.id + 1, jobs: 1, payload_bytes: job.payload_bytes });
+        pages.push(Page { group, ids: job.id..job.id + 1, jobs: 1, bytes });
     }
 }
 
