@@ -83,6 +83,7 @@ async fn on_log(log: Arc<LogWriter>, group: GroupId, task: LogTask) -> Result<Do
             LogDone::Appended(last)
         }
         LogTask::Read(indexes) => LogDone::Read(log.read(group, indexes).await?),
+        LogTask::MoveEntries => log.move_entries(group).await.map(|()| LogDone::Moved)?,
         LogTask::Delete => LogDone::Deleted(log.delete_group(group).await?),
     }))
 }

@@ -156,6 +156,11 @@ impl LogWriter {
         self.on_thread(move |conn, store| Ok(store.read(conn, group, &indexes))).await
     }
 
+    /// See [`LogStore::move_entries`].
+    pub(super) async fn move_entries(self: &Arc<Self>, group: GroupId) -> Result<(), StorageError> {
+        self.on_thread(move |conn, store| store.move_entries(conn, group)).await
+    }
+
     /// See [`LogStore::delete_group`].
     pub(super) async fn delete_group(self: &Arc<Self>, group: GroupId) -> Result<HardState, StorageError> {
         self.on_thread(move |conn, store| store.delete_group(conn, group)).await

@@ -9,6 +9,7 @@ use raftdeck_replica::{
     codec::membership,
     group::LogCompaction,
     scheduler::{Pacing, RollbackAlarm, Settings, SnapshotGate},
+    storage::segments::Segments,
 };
 use raftdeck_shared::cluster::ClusterFile;
 use raftdeck_types::Millis;
@@ -42,7 +43,7 @@ impl Setup {
     }
 
     /// Returns a group's scheduler settings. `bootstrap` is the membership to start with if the log is empty.
-    pub(crate) fn settings(&self, group: GroupId, bootstrap: Membership) -> Settings {
+    pub(crate) fn settings(&self, group: GroupId, bootstrap: Membership, segments: Segments) -> Settings {
         let ClusterFile { timing, log, nodes, .. } = &*self.context.cluster;
         let budget = &self.context.budget;
         // The seed must differ between replicas and between restarts, or elections could tie forever.
@@ -79,6 +80,7 @@ impl Setup {
             budget: *budget,
             snapshot_gate: self.snapshot_gate.clone(),
             rollback_alarm: self.rollback_alarm.clone(),
+            segments,
             pacing,
         }
     }

@@ -9,7 +9,10 @@ use std::{
 use futures_util::future::try_join_all;
 use raftdeck_diagnosis::capacity::{Capacity, Resource, Scope};
 use raftdeck_raft::GroupId;
-use raftdeck_replica::{group::Replica, storage::jobs};
+use raftdeck_replica::{
+    group::Replica,
+    storage::{jobs, segments::Usage},
+};
 use raftdeck_shared::wire::DiskSpace;
 use tokio::{
     task::{JoinHandle, spawn_blocking},
@@ -63,6 +66,16 @@ pub(super) struct FileSizes {
     pub(super) bytes: u64,
     /// The size of the damaged files that were set aside. It is included in `bytes`.
     pub(super) set_aside_bytes: u64,
+}
+
+impl FileSizes {
+    /// Adds the segments, which are in a subdirectory. There may be thousands, so we take their sizes from memory.
+    pub(super) fn with_segments(self, segments: Usage) -> FileSizes {
+        FileSizes {
+            bytes: self.bytes + segments.bytes,
+            set_aside_bytes: self.set_aside_bytes + segments.set_aside_bytes,
+        }
+    }
 }
 
 /// Measures the data directory in the background, so that a hung disk cannot block the diagnosis. If a measurement is

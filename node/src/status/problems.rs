@@ -90,7 +90,7 @@ pub(crate) async fn watch(source: Source, state_dbs: Vec<StateDb>, data: PathBuf
         for record in clock_steps.read(context.node.0, wall_ms(), uptime()) {
             context.journal.add(&record);
         }
-        let files = directory.sizes().await;
+        let files = directory.sizes().await.with_segments(state_dbs[0].store.segments.usage());
         let Some(sample) = node_sample(&source, files.set_aside_bytes, &crashes).await else { return };
         let is_expired = sample.certificate_left_ms == Some(Millis::ZERO);
         if context.links.has_expired_certificate.swap(is_expired, Ordering::Relaxed) != is_expired {

@@ -30,8 +30,9 @@ use raftdeck_admin::{
 };
 use raftdeck_cluster::snapshot::Snapshot;
 use raftdeck_replica::storage::{
-    BACKUP, Directory, Files as _, Identity, StorageError,
+    BACKUP, Directory, Identity, StorageError,
     rescue::restore,
+    segments::trailer,
     snapshot::backup::{self, BackupError},
 };
 use raftdeck_shared::{
@@ -276,7 +277,9 @@ fn count_users(path: &Path) -> Result<usize, BackupError> {
     let temp_dir = tempfile::tempdir()?;
     let files = Directory::open(temp_dir.path())?;
     backup::read(File::open(path)?, |group, at, part| match group {
-        GroupId::FIRST => files.write_at(BACKUP, at, part).map_err(|source| StorageError::Io { file: BACKUP, source }),
+        GroupId::FIRST => {
+            trailer::write_at(&files, BACKUP, at, part).map_err(|source| StorageError::Io { file: BACKUP, source })
+        }
         _ => Ok(()),
     })?;
     Ok(backup::count_users(&files)?)

@@ -99,6 +99,8 @@ pub enum Feature {
     Imports,
     /// Workers declare tasks, report timeouts themselves, and give back jobs whose arguments do not fit.
     Tasks,
+    /// A state database may refer to a segment for a payload, which then follows the database in a snapshot.
+    PayloadsInSegments,
 }
 
 impl Feature {
@@ -134,7 +136,8 @@ impl Feature {
             | Feature::SettledSteps
             | Feature::KeysOfHandlers
             | Feature::Imports
-            | Feature::Tasks => LogFormat(10),
+            | Feature::Tasks
+            | Feature::PayloadsInSegments => LogFormat(10),
         }
     }
 }

@@ -119,8 +119,8 @@ fn load(
         );
     });
     let found = Restart { hard, start, entries, applied };
-    let mut scheduler =
-        Scheduler::new(setup.settings(group, bootstrap), found, machine, context.free_space.last_measurement());
+    let settings = setup.settings(group, bootstrap, state_store.segments.clone());
+    let mut scheduler = Scheduler::new(settings, found, machine, context.free_space.last_measurement());
     scheduler.set_witnessed(setup.witnessed.borrow()[group.position()].clone());
     state_store.cache_bytes = context.budget.cache_bytes();
     let disk = Disk {

@@ -389,6 +389,11 @@ impl Jobs {
         self.live.contains_key(&id)
     }
 
+    /// Returns the id that the next job gets.
+    pub fn next_id(&self) -> JobId {
+        self.next_id
+    }
+
     pub fn live_count(&self) -> usize {
         self.live.len()
     }

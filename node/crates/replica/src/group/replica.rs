@@ -53,6 +53,7 @@ use super::{
     quorum_guard::QuorumGuard,
     reads::Reads,
 };
+use crate::storage::segments::Source;
 
 /// Messages that may be sent once write `after` is on disk.
 #[derive(Clone, Debug)]
@@ -86,6 +87,8 @@ pub struct Replica {
     awaited: Vec<u64>,
     /// The bytes of the entries that were applied since the state database last took the changes.
     unwritten_entry_bytes: usize,
+    /// Those of these entries that may have the payloads of new jobs.
+    sources: Vec<Source>,
     database: Database,
     /// The state that a snapshot or another replica has replaced.
     replaced: Option<Box<Machine>>,
@@ -156,6 +159,7 @@ impl Replica {
             unapplied: VecDeque::new(),
             awaited: Vec::new(),
             unwritten_entry_bytes: 0,
+            sources: Vec::new(),
             database: Database::Sound,
             replaced: None,
             held: VecDeque::new(),

@@ -17,6 +17,7 @@
 //! | `sending`, `thawing`, `receiving` | snapshots and backups, and what is kept for them |
 //! | `archive_reads` | when old entries are read for a follower |
 //! | `space` | which writes stop when the disk is almost full |
+//! | `collecting` | when segments are emptied and removed |
 //! | `scrubbing`, `repair` | when records are checked, and which peer is asked for a corrupt one |
 //! | `resync`, `replacement` | whether a replica may be discarded, and the steps that replace it |
 //! | `rollback` | when a group stops voting because another has found its node rolled back |
@@ -36,6 +37,7 @@
 mod api_reach;
 mod archive_reads;
 mod budget;
+mod collecting;
 mod context;
 mod distance;
 mod handover;
@@ -68,6 +70,7 @@ use raftdeck_types::{LogTime, Uptime};
 
 use self::{
     archive_reads::ArchiveReads,
+    collecting::Collecting,
     context::Context,
     handover::Handover,
     message::Message,
@@ -122,6 +125,7 @@ pub struct Scheduler {
     receiving: Receiving,
     archive_reads: ArchiveReads,
     space_guard: SpaceGuard,
+    collecting: Collecting,
     scrubbing: Scrubbing,
     repairs: Repairs,
     resync: Resync,
@@ -184,6 +188,7 @@ impl Scheduler {
             receiving: Receiving::default(),
             archive_reads: ArchiveReads::default(),
             space_guard: SpaceGuard::default(),
+            collecting: Collecting::default(),
             scrubbing: Scrubbing::default(),
             repairs: Repairs::default(),
             resync: Resync::default(),
@@ -323,6 +328,7 @@ impl Scheduler {
         match done {
             Done::Log(LogDone::Appended(seq)) => self.cx.inputs.push(Input::Persisted(seq)),
             Done::Log(LogDone::Read(entries)) => self.archive_reads.read_finished(&mut self.cx, entries),
+            Done::Log(LogDone::Moved) => self.collecting.task_finished(),
             Done::Log(LogDone::Deleted(_)) => unreachable!("only a replacement deletes the log"),
             Done::State(done) => self.state_task_finished(done),
             Done::File(done) => self.file_task_finished(done),
@@ -423,6 +429,7 @@ impl Scheduler {
         match done {
             StateDone::Written { changes, has_more, size, wal_bytes, expired, rules } => {
                 cx.state_size = size;
+                self.collecting.task_finished();
                 self.state_writes.written(cx, changes.as_deref(), has_more, !expired.expiries.is_empty());
                 self.retention.record_expired(cx, expired, rules);
                 self.sending.limit_wal(cx, wal_bytes);
@@ -438,6 +445,10 @@ impl Scheduler {
             StateDone::Scrubbed(scrubbed) => {
                 self.scrubbing.advance(cx, scrubbed.next, scrubbed.bytes);
                 self.repairs.add_all(cx, scrubbed.corrupt);
+            }
+            StateDone::Moved(corrupt) => {
+                self.collecting.task_finished();
+                self.repairs.add_all(cx, corrupt);
             }
             StateDone::CopyRead { peer, record, copy: Some(copy) } => cx.send(peer, &Message::Copy(record, copy)),
             StateDone::Checked { record, peer, verdict } => self.repairs.checked(cx, &record, peer, verdict),
@@ -481,9 +492,10 @@ impl Scheduler {
             }
             FileDone::ChunkRead { to, id, chunk } => self.sending.chunk_read(cx, to, id, chunk),
             FileDone::Begun { meta, stored, state_bytes } => self.receiving.begun(cx, meta, stored, state_bytes),
-            FileDone::Stored { id, stored } => self.receiving.stored(cx, id, stored),
+            FileDone::Stored { id, stored, growth_bytes } => self.receiving.stored(cx, id, stored, growth_bytes),
             FileDone::Checkpointed => self.sending.checkpointed(),
             FileDone::Discarded => {}
+            FileDone::SegmentsRemoved => self.collecting.task_finished(),
             FileDone::RoomMade => self.receiving.space_freed(cx),
             FileDone::Verified { meta, machine } => self.receiving.verified(cx, meta, machine),
         }

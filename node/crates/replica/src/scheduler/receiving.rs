@@ -53,6 +53,8 @@ enum Installation {
 struct Transfer {
     meta: SnapshotMeta,
     stored: u64,
+    /// What the installation takes on top of the snapshot's size.
+    growth_bytes: u64,
     /// The size of the state database that the snapshot will replace.
     state_bytes: u64,
     /// When we let the core request the next chunk. `None` while the core waits for our permission.
@@ -66,7 +68,7 @@ struct Transfer {
 
 impl Transfer {
     fn missing_bytes(&self) -> u64 {
-        self.meta.bytes - self.stored
+        self.meta.bytes + self.growth_bytes - self.stored
     }
 
     /// Lets the core request the next chunk, if we can get a permit and the rest of the snapshot fits on disk.
@@ -98,7 +100,8 @@ impl Receiving {
     }
 
     pub(super) fn store(&mut self, chunk: Chunk) {
-        self.tasks.push_back(FileTask::Store(chunk));
+        let bytes = self.transfer.as_ref().map_or(0, |transfer| transfer.meta.bytes);
+        self.tasks.push_back(FileTask::Store(chunk, bytes));
     }
 
     pub(super) fn verify(&mut self, meta: SnapshotMeta) {
@@ -120,6 +123,7 @@ impl Receiving {
             .insert(Transfer {
                 meta,
                 stored,
+                growth_bytes: 0,
                 state_bytes,
                 requested_ms: None,
                 permit: None,
@@ -130,9 +134,10 @@ impl Receiving {
     }
 
     /// Records that `stored` bytes of the snapshot are on disk, and tries to request the next chunk.
-    pub(super) fn stored(&mut self, cx: &mut Context, id: SnapshotId, stored: u64) {
+    pub(super) fn stored(&mut self, cx: &mut Context, id: SnapshotId, stored: u64, growth_bytes: u64) {
         if let Some(transfer) = self.transfer.as_mut().filter(|transfer| transfer.meta.id() == id) {
             transfer.stored = stored;
+            transfer.growth_bytes = growth_bytes;
             transfer.requested_ms = None;
             transfer.request_next_chunk(cx);
         }

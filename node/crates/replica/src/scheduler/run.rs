@@ -31,6 +31,7 @@ impl Scheduler {
             self.round(is_gone);
             self.rollbacks.after_round(&self.cx);
             self.supervise();
+            self.collecting.supervise(&self.cx, has_ticked);
         }
         self.begin_log_task();
         if self.replacement.is_some() {
@@ -160,7 +161,8 @@ impl Scheduler {
             && replica.raft().has_recent_contact()
     }
 
-    /// Starts the next log task, if none is in flight: either a read for a lagging follower, or all queued writes.
+    /// Starts the next log task, if none is in flight: a read for a lagging follower, all queued writes, or else a
+    /// move out of a segment.
     fn begin_log_task(&mut self) {
         if self.in_flight.log {
             return;
@@ -173,6 +175,10 @@ impl Scheduler {
         } else if is_write_waiting {
             let writes = std::mem::take(&mut self.log_writes);
             self.begin(Task::Log(LogTask::Append(writes)));
+        } else if self.replacement.is_none()
+            && let Some(task) = self.collecting.next_log_task()
+        {
+            self.begin(Task::Log(task));
         }
     }
 
@@ -192,7 +198,7 @@ impl Scheduler {
     }
 
     fn next_file_task(&mut self) -> Option<FileTask> {
-        let task = self.receiving.next_file_task();
+        let task = self.collecting.next_file_task().or_else(|| self.receiving.next_file_task());
         // Don't read the database file if it is about to be replaced.
         if self.receiving.is_installing() { task } else { task.or_else(|| self.sending.next_file_task(&self.cx)) }
     }
@@ -223,6 +229,7 @@ impl Scheduler {
         self.sending
             .next_state_task(cx, self.state_writes.is_shrinking)
             .or_else(|| self.repairs.next_task())
+            .or_else(|| self.collecting.next_state_task())
             .or_else(|| self.scrubbing.next_task(cx))
     }
 

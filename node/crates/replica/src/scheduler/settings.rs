@@ -8,6 +8,7 @@ use super::{budget::Budget, rollback::RollbackAlarm, space::SnapshotGate};
 use crate::{
     config::ConfigSources,
     group::{Guard, LogCompaction},
+    storage::segments::Segments,
 };
 
 /// The settings of one group's scheduler.
@@ -24,6 +25,8 @@ pub struct Settings {
     pub budget: Budget,
     pub snapshot_gate: SnapshotGate,
     pub rollback_alarm: RollbackAlarm,
+    /// Those of the group's state store.
+    pub segments: Segments,
     pub pacing: Pacing,
 }
 

@@ -106,6 +106,7 @@ impl StateWrites {
             return None;
         }
         Some(StateTask::Write {
+            sources: if changes.is_some() { cx.replica.take_sources() } else { Vec::new() },
             changes,
             is_disk_low,
             deleted_bytes_max: cx.settings.compaction.deleted_bytes_max,

@@ -4,6 +4,7 @@ use super::{
     error::StorageError,
     files::Files,
     read_errors::{databases, read_or_zeros, unreadable_blocks},
+    segments::pins,
 };
 
 /// Bytes that are copied at a time.
@@ -40,6 +41,7 @@ pub(crate) fn set_aside_as(files: &dyn Files, file: &str, name: &str) -> Result<
     let io = StorageError::io("data directory");
     let kept = damaged(name);
     remove(files, &kept)?;
+    pins::pin(files, file, name)?;
     copy_file(files, &wal(file), (files, &wal(&kept)))?;
     files.rename(file, &kept).map_err(io)?;
     remove(files, file)
@@ -80,9 +82,9 @@ pub(crate) fn zero_unreadable_blocks(files: &dyn Files, groups: usize) -> Result
     Ok(())
 }
 
-/// Removes a database with its journals.
+/// Removes a database with its journals, and the pin of its segments.
 pub(crate) fn remove(files: &dyn Files, name: &str) -> Result<(), StorageError> {
-    let mut names = ["", "-wal", "-journal"].into_iter().map(|suffix| format!("{name}{suffix}"));
+    let mut names = ["", "-wal", "-journal", pins::SUFFIX].into_iter().map(|suffix| format!("{name}{suffix}"));
     names.try_for_each(|name| files.remove(&name)).map_err(StorageError::io("data directory"))
 }
 

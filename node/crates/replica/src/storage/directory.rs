@@ -7,7 +7,7 @@
 use std::{
     collections::BTreeMap,
     fs::{self, Permissions},
-    io::{self, Write as _},
+    io::{self, IoSlice, Seek as _, SeekFrom, Write as _},
     os::unix::fs::{FileExt as _, MetadataExt as _, PermissionsExt as _, lchown},
     path::{Path, PathBuf},
     sync::{Arc, Mutex},
@@ -25,6 +25,7 @@ use super::{
     error::StorageError,
     files::Files,
     log::mark::{FileMark, MarkFile},
+    segments::{self, trailer},
     sqlite::{checkpoint_concurrently, set_synchronous},
 };
 
@@ -104,6 +105,11 @@ impl Directory {
         let mut directories = self.path.ancestors().take(2).filter_map(|directory| fs::metadata(directory).ok());
         let Some(owner) = directories.find(|directory| directory.uid() != ROOT_USER) else { return Ok(()) };
         let mut paths = fs::read_dir(&self.path)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
+        // A link in the place of this directory could lead to files that are not the node's.
+        let segments = self.path.join(segments::DIRECTORY);
+        if !segments.is_symlink() {
+            paths.extend(self.list(segments::DIRECTORY)?.into_iter().map(|name| segments.join(name)));
+        }
         paths.extend([self.id_file.clone(), self.generation_file(), self.path.clone()]);
         for path in paths {
             // Skip hard links, which could point to a file that is not the node's.
@@ -134,7 +140,9 @@ impl Directory {
                     let _ = files.remove(&format!("{name}{suffix}"));
                 }
             }
+            let _ = files.remove(trailer::RECEIVED);
         }
+        let _ = fs::remove_dir_all(self.path.join(segments::DIRECTORY));
         let _ = self.remove(MARK);
         let _ = self.remove(GENERATION);
         let _ = self.remove(super::WITNESSED);
@@ -220,19 +228,28 @@ impl Directory {
         self.databases.lock().expect("no holder panics").remove(name);
     }
 
-    /// Syncs the directory itself, which makes renames and removals durable.
-    fn sync_directory(&self) -> io::Result<()> {
-        flush::all(&fs::File::open(&self.path)?)
+    /// Syncs the directory of a file, which makes its creation, renaming or removal durable.
+    fn sync_directory_of(&self, name: &str) -> io::Result<()> {
+        flush::all(&fs::File::open(self.path.join(name).parent().unwrap_or(&self.path))?)
+    }
+
+    fn with_segments(&self, conn: Connection) -> rusqlite::Result<Connection> {
+        segments::attach(&conn, self.directory()).map(|()| conn)
     }
 }
 
 impl Files for Directory {
+    fn directory(&self) -> Arc<dyn Files> {
+        Arc::new(self.clone())
+    }
+
     fn connect_frozen(&self, name: &str) -> Result<Connection, StorageError> {
         // SQLite only accepts `immutable` in a URI, so we percent-encode the whole path.
         let escape = |byte: &u8| format!("%{byte:02x}");
         let path: String = self.path.join(name).as_os_str().as_encoded_bytes().iter().map(escape).collect();
         let flags = OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_URI | OpenFlags::SQLITE_OPEN_NO_MUTEX;
-        Connection::open_with_flags(format!("file:{path}?immutable=1"), flags).map_err(StorageError::sqlite(STATE))
+        let conn = Connection::open_with_flags(format!("file:{path}?immutable=1"), flags);
+        conn.and_then(|conn| self.with_segments(conn)).map_err(StorageError::sqlite(STATE))
     }
 
     fn connect(&self, name: &str) -> Result<Connection, StorageError> {
@@ -243,7 +260,8 @@ impl Files for Directory {
             Err(e) if e.kind() == io::ErrorKind::NotFound => {}
             Err(source) => return Err(StorageError::Io { file: "data directory", source }),
         }
-        open_database(&path).map_err(|source| StorageError::Sqlite { file: "data directory", source })
+        let conn = open_database(&path).and_then(|conn| self.with_segments(conn));
+        conn.map_err(|source| StorageError::Sqlite { file: "data directory", source })
     }
 
     fn checkpoint_in_background(&self, name: &str) -> Result<(), StorageError> {
@@ -300,6 +318,41 @@ impl Files for Directory {
         flush::all(&fs::File::open(self.path.join(name))?)
     }
 
+    fn create(&self, name: &str) -> io::Result<()> {
+        if let Some((directory, _)) = name.split_once('/') {
+            fs::create_dir_all(self.path.join(directory))?;
+            // An earlier process may have created the directory, and ended before this step.
+            self.sync_directory_of(directory)?;
+        }
+        fs::File::create(self.path.join(name))?;
+        self.sync_directory_of(name)
+    }
+
+    fn write_durably(&self, name: &str, offset: u64, parts: &[&[u8]]) -> io::Result<()> {
+        let mut file = fs::OpenOptions::new().write(true).open(self.path.join(name))?;
+        file.seek(SeekFrom::Start(offset))?;
+        let mut slices = Vec::from_iter(parts.iter().filter(|part| !part.is_empty()).map(|part| IoSlice::new(part)));
+        let mut rest = &mut slices[..];
+        while !rest.is_empty() {
+            match file.write_vectored(rest)? {
+                0 => return Err(io::ErrorKind::WriteZero.into()),
+                written => IoSlice::advance_slices(&mut rest, written),
+            }
+        }
+        flush::data(&file)
+    }
+
+    fn truncate(&self, name: &str, bytes: u64) -> io::Result<()> {
+        fs::OpenOptions::new().write(true).open(self.path.join(name))?.set_len(bytes)
+    }
+
+    fn list(&self, directory: &str) -> io::Result<Vec<String>> {
+        match fs::read_dir(self.path.join(directory)) {
+            Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+            files => files?.map(|file| Ok(file?.file_name().to_string_lossy().into_owned())).collect(),
+        }
+    }
+
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         let mut open_inodes = self.open_inodes.lock().expect("no holder panics");
         fs::rename(self.path.join(from), self.path.join(to))?;
@@ -315,7 +368,7 @@ impl Files for Directory {
                 open_inodes.insert(to.to_owned(), self.inode(to)?);
             }
         }
-        self.sync_directory()
+        self.sync_directory_of(to)
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
@@ -324,7 +377,7 @@ impl Files for Directory {
         }
         self.close(name);
         match fs::remove_file(self.path.join(name)) {
-            Ok(()) => self.sync_directory(),
+            Ok(()) => self.sync_directory_of(name),
             Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
             Err(e) => Err(e),
         }

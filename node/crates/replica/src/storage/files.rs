@@ -1,6 +1,6 @@
 //! The interface through which storage reaches its files, so that the simulator can supply its own.
 
-use std::{fmt, io};
+use std::{fmt, io, sync::Arc};
 
 use tokio_rusqlite::rusqlite::Connection;
 
@@ -8,6 +8,9 @@ use super::{error::StorageError, log::mark::MarkFile};
 
 /// The files of one node, by name. The simulator implements them in memory.
 pub trait Files: Send + Sync + fmt::Debug {
+    /// Returns the whole data directory, for whoever must keep it.
+    fn directory(&self) -> Arc<dyn Files>;
+
     /// Opens an unchanging database for reading, ignoring its locks and its write-ahead log.
     ///
     /// # Errors
@@ -60,6 +63,30 @@ pub trait Files: Send + Sync + fmt::Debug {
     /// # Errors
     /// The file cannot be synced. Its content on disk is then unknown.
     fn sync(&self, name: &str) -> io::Result<()>;
+
+    /// Creates an empty file, and its directory if necessary. Durable when it returns.
+    ///
+    /// # Errors
+    /// The file cannot be created, or a directory cannot be synced.
+    fn create(&self, name: &str) -> io::Result<()>;
+
+    /// Writes these parts one after another at an offset of an existing file. Durable when it returns.
+    ///
+    /// # Errors
+    /// The file does not exist, or cannot be written or synced.
+    fn write_durably(&self, name: &str, offset: u64, parts: &[&[u8]]) -> io::Result<()>;
+
+    /// Shortens a file. Not durable until [`Files::sync`].
+    ///
+    /// # Errors
+    /// The file cannot be written.
+    fn truncate(&self, name: &str, bytes: u64) -> io::Result<()>;
+
+    /// Returns the names of the files in a subdirectory; none if it does not exist.
+    ///
+    /// # Errors
+    /// The directory cannot be read.
+    fn list(&self, directory: &str) -> io::Result<Vec<String>>;
 
     /// Renames a file, replacing any file with the new name. Durable when it returns.
     ///

@@ -1,11 +1,12 @@
-//! The files of one group. Group 7's state database is `g7.state.db`. Group 1's files have no prefix.
+//! The files of one group. Group 7's state database is `g7.state.db`. Group 1's files have no prefix, and
+//! neither have the segments, which all groups share.
 
-use std::{fmt, io, ops::Deref};
+use std::{fmt, io, ops::Deref, sync::Arc};
 
 use raftdeck_raft::GroupId;
 use tokio_rusqlite::rusqlite::Connection;
 
-use super::{Files, MarkFile, StorageError};
+use super::{Files, MarkFile, StorageError, segments};
 
 /// A view of a data directory that adds the prefix of a group to each name. `F` points to the directory.
 #[derive(Debug)]
@@ -20,7 +21,7 @@ impl<F: Clone> GroupFiles<F> {
     }
 
     fn name(&self, name: &str) -> String {
-        name_in(self.group, name)
+        if name.starts_with(segments::DIRECTORY) { name.to_owned() } else { name_in(self.group, name) }
     }
 }
 
@@ -30,6 +31,10 @@ pub(super) fn name_in(group: GroupId, name: &str) -> String {
 }
 
 impl<F: Deref<Target: Files> + Clone + Send + Sync + fmt::Debug> Files for GroupFiles<F> {
+    fn directory(&self) -> Arc<dyn Files> {
+        self.files.directory()
+    }
+
     fn connect_frozen(&self, name: &str) -> Result<Connection, StorageError> {
         self.files.connect_frozen(&self.name(name))
     }
@@ -64,6 +69,22 @@ impl<F: Deref<Target: Files> + Clone + Send + Sync + fmt::Debug> Files for Group
 
     fn sync(&self, name: &str) -> io::Result<()> {
         self.files.sync(&self.name(name))
+    }
+
+    fn create(&self, name: &str) -> io::Result<()> {
+        self.files.create(&self.name(name))
+    }
+
+    fn write_durably(&self, name: &str, offset: u64, parts: &[&[u8]]) -> io::Result<()> {
+        self.files.write_durably(&self.name(name), offset, parts)
+    }
+
+    fn truncate(&self, name: &str, bytes: u64) -> io::Result<()> {
+        self.files.truncate(&self.name(name), bytes)
+    }
+
+    fn list(&self, directory: &str) -> io::Result<Vec<String>> {
+        self.files.list(&self.name(directory))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {

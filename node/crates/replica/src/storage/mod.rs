@@ -4,6 +4,7 @@
 //! DATA/log.db        the log, term and vote      written before any vote or acknowledgement is sent
 //! DATA/mark          how far log.db must reach   synced before any vote, and soon after each acknowledgement
 //! DATA/state.db      the state machine           follows with a delay; the log after it has the rest
+//! DATA/payloads/N    large entries               rows of both databases refer to them: see [`segments`]
 //! DATA/backup.db     a copy of state.db          being sent as the backup of a group without a quorum
 //! DATA/incoming.db   a snapshot being received   the file `incoming` says which one
 //! DATA/g7.state.db   state.db of group 7         each group has its own snapshots too; all share log.db and the mark
@@ -38,6 +39,7 @@ mod log;
 pub mod read_errors;
 pub mod rescue;
 mod scratch;
+pub mod segments;
 pub mod snapshot;
 mod sqlite;
 mod startup;

@@ -7,7 +7,7 @@ use std::io;
 
 use raftdeck_raft::GroupId;
 
-use super::{LOG, STATE, error::StorageError, files::Files, group_files::name_in};
+use super::{LOG, STATE, error::StorageError, files::Files, group_files::name_in, segments::DIRECTORY};
 
 /// File systems and disks fail in units of this size.
 pub(crate) const BLOCK_BYTES: u64 = 4096;
@@ -24,7 +24,7 @@ pub const UNREADABLE: i32 = 5;
 /// `EBADMSG` and `EUCLEAN`, which Linux file systems return for a failed checksum.
 const FAILED_CHECKSUM: [i32; 2] = [74, 117];
 
-fn is_unreadable(error: &io::Error) -> bool {
+pub(super) fn is_unreadable(error: &io::Error) -> bool {
     error.raw_os_error().is_some_and(|code| code == UNREADABLE || FAILED_CHECKSUM.contains(&code))
 }
 
@@ -79,8 +79,8 @@ pub(crate) fn unreadable_blocks(files: &dyn Files, name: &str) -> Result<Vec<u64
 ///
 /// # Errors
 /// Fails if most of the file is unreadable. The whole disk has then failed, and the file may well be intact.
-pub(crate) fn await_readable(files: &dyn Files, name: &'static str) -> Result<bool, StorageError> {
-    let io = StorageError::io(name);
+pub(crate) fn await_readable(files: &dyn Files, name: &str) -> Result<bool, StorageError> {
+    let io = StorageError::io([LOG, STATE].into_iter().find(|database| *database == name).unwrap_or(DIRECTORY));
     let unreadable = unreadable_blocks(files, name)?;
     let Some(&first) = unreadable.first() else { return Ok(true) };
     for _ in 0..ATTEMPTS_AT_START {

@@ -8,6 +8,7 @@ use tokio_rusqlite::rusqlite::{self, Connection, Row, ToSql, types::Value};
 use super::{
     STATE,
     error::StorageError,
+    segments::references,
     transaction::{Database, Transaction},
 };
 
@@ -67,7 +68,8 @@ pub(super) fn prepare(conn: &Connection, file: &'static str, synchronous: &str) 
 
 /// Sets when SQLite flushes. In a node of a demo, it never does.
 pub(super) fn set_synchronous(conn: &Connection, level: &str) -> rusqlite::Result<()> {
-    conn.pragma_update(None, "synchronous", if flush::is_skipped() { "OFF" } else { level })
+    let level = if flush::is_skipped() { "OFF" } else { level };
+    conn.execute_batch(&["pragma synchronous = ", level].concat())
 }
 
 /// The version of SQLite in this program and its compile options, separated by spaces.
@@ -83,7 +85,7 @@ fn describe_build() -> rusqlite::Result<String> {
     Ok(build)
 }
 
-/// The size of a database once its write-ahead log is checkpointed.
+/// The size of a database once its write-ahead log is checkpointed, with the payloads that it refers to.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct DatabaseSize {
     pub file_bytes: u64,
@@ -97,7 +99,11 @@ impl DatabaseSize {
         let page_bytes = number("pragma page_size")?;
         let pages = number("pragma page_count")?;
         let used_pages = pages.saturating_sub(number("pragma freelist_count")?);
-        Ok(DatabaseSize { file_bytes: pages * page_bytes, used_bytes: used_pages * page_bytes })
+        let referred_bytes = references::total_bytes(db)?;
+        Ok(DatabaseSize {
+            file_bytes: referred_bytes.saturating_add(pages * page_bytes),
+            used_bytes: referred_bytes.saturating_add(used_pages * page_bytes),
+        })
     }
 }
 

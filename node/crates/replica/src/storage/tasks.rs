@@ -22,6 +22,7 @@ use super::{
         repair::{self, Verdict},
         set_aside,
     },
+    segments::{self, Source, references},
     snapshot::{
         self,
         sealed::{self, Sealed},
@@ -53,6 +54,8 @@ pub enum LogTask {
     Append(Vec<Write>),
     /// Read entries for a follower.
     Read(RangeInclusive<Index>),
+    /// Move this group's entries from the segment that is being emptied into their rows.
+    MoveEntries,
     /// Delete the log of this group.
     Delete,
 }
@@ -61,6 +64,7 @@ pub enum LogTask {
 pub enum LogDone {
     Appended(WriteSeq),
     Read(Option<Vec<Entry>>),
+    Moved,
     /// The log was deleted, and this term and vote remain.
     Deleted(HardState),
 }
@@ -71,6 +75,8 @@ pub enum StateTask {
     /// Write the changes, if there are any, and delete finished jobs that are no longer kept.
     Write {
         changes: Option<Box<(Changes, LogStart)>>,
+        /// The entries to whose bytes new jobs may refer.
+        sources: Vec<Source>,
         is_disk_low: bool,
         deleted_bytes_max: usize,
         rules: Arc<JobSettings>,
@@ -80,6 +86,8 @@ pub enum StateTask {
     },
     /// Read the evicted key values with these row ids.
     LoadValues(Vec<u64>),
+    /// Move payloads from the segment that is being emptied into their rows.
+    MovePayloads,
     /// Check the next records for corruption.
     Scrub { from: Cursor, bytes_max: u64, moves_payloads: bool },
     /// Read our copy of a record that is corrupt on a peer.
@@ -133,6 +141,8 @@ pub enum StateDone {
         values: Vec<(u64, Bytes)>,
     },
     Scrubbed(Scrubbed),
+    /// Payloads were moved, except those of these records, which cannot be read.
+    Moved(Vec<Record>),
     CopyRead {
         peer: NodeId,
         record: Record,
@@ -166,7 +176,7 @@ pub enum Access {
     Background,
 }
 
-/// Potentially slow work on snapshots that does not use the node's own database connection.
+/// Potentially slow work on snapshots and segments that does not use the node's own database connection.
 #[derive(Debug)]
 pub enum FileTask {
     /// Check and hash the frozen state database.
@@ -180,7 +190,8 @@ pub enum FileTask {
     Checkpoint,
     /// Begin or continue to receive a snapshot.
     Begin(SnapshotMeta),
-    Store(Chunk),
+    /// Store a chunk of the snapshot that has this size.
+    Store(Chunk, u64),
     /// See [`set_aside::make_room`].
     MakeRoom {
         origin: Origin,
@@ -191,6 +202,8 @@ pub enum FileTask {
     Discard,
     /// Check a snapshot that was received, and load its state.
     Verify(SnapshotMeta),
+    /// Remove the segments that nobody needs.
+    RemoveSegments,
 }
 
 #[derive(Debug)]
@@ -214,11 +227,14 @@ pub enum FileDone {
         stored: u64,
         state_bytes: u64,
     },
+    /// `growth_bytes` is what the installation takes on top of the snapshot's size.
     Stored {
         id: SnapshotId,
         stored: u64,
+        growth_bytes: u64,
     },
     Discarded,
+    SegmentsRemoved,
     /// The attempt to make room has finished, successfully or not.
     RoomMade,
     /// `machine` is `None` if the snapshot was corrupt and has been removed.
@@ -247,10 +263,29 @@ impl GroupDisk<'_> {
         let access = match task {
             StateTask::Write { .. } => Some(Access::Write),
             StateTask::LoadValues(_) => Some(Access::Load),
-            StateTask::Scrub { .. } | StateTask::ReadCopy { .. } | StateTask::Repair { .. } => Some(Access::Background),
+            StateTask::Scrub { .. }
+            | StateTask::ReadCopy { .. }
+            | StateTask::Repair { .. }
+            | StateTask::MovePayloads => Some(Access::Background),
             _ => None,
         };
-        match (self.try_state(conn, task), access) {
+        // A database that was moved aside keeps its claims until its successor is in place.
+        let keeps_claims = matches!(
+            task,
+            StateTask::LoadValues(_)
+                | StateTask::Scrub { .. }
+                | StateTask::ReadCopy { .. }
+                | StateTask::MoveAside { .. }
+        );
+        let done = self.try_state(conn, task);
+        if done.is_ok() && !keeps_claims {
+            match self.store.report_segments(conn) {
+                // The earlier claims stay, and scrubbing reports the corruption.
+                Err(error) if error.is_corruption() => {}
+                reported => reported?,
+            }
+        }
+        match (done, access) {
             (Err(error), Some(access)) if error.is_corruption() => {
                 Ok(StateDone::Corrupt(error.in_group(self.files.group), access))
             }
@@ -262,14 +297,22 @@ impl GroupDisk<'_> {
         let GroupDisk { group, files, store, .. } = self;
         let ended = |()| StateDone::Ended;
         match task {
-            StateTask::Write { changes, is_disk_low, deleted_bytes_max, rules, finished_bytes_max, finds_expired } => {
+            StateTask::Write {
+                changes,
+                sources,
+                is_disk_low,
+                deleted_bytes_max,
+                rules,
+                finished_bytes_max,
+                finds_expired,
+            } => {
                 let mut store = StateStore::clone(store);
                 store.returns_all_pages = is_disk_low;
                 store.deleted_bytes_max = deleted_bytes_max;
                 store.retention = Arc::clone(&rules);
                 store.finished_bytes_max = finished_bytes_max;
                 let has_more = match changes.as_deref() {
-                    Some((changes, start)) => store.write(conn, changes, start)?,
+                    Some((changes, start)) => store.write_referring(conn, changes, start, &sources)?,
                     None => store.delete_finished(conn)?,
                 };
                 let changes = changes.map(|written| Box::new(written.0));
@@ -283,6 +326,7 @@ impl GroupDisk<'_> {
                 let values = changes.into_iter().map(|(row_id, change)| (row_id, change.value)).collect();
                 Ok(StateDone::Loaded { seqs, values })
             }
+            StateTask::MovePayloads => references::move_out(conn, &store.segments).map(StateDone::Moved),
             StateTask::Scrub { from, bytes_max, moves_payloads } => {
                 scrub::step(conn, from, bytes_max, moves_payloads).map(StateDone::Scrubbed)
             }
@@ -295,11 +339,11 @@ impl GroupDisk<'_> {
                 let verdict = repair::repair(conn, &record, copy.as_deref())?;
                 Ok(StateDone::Checked { record, peer, verdict })
             }
-            StateTask::Rewrite { bytes_max, .. } if self.size(STATE)? + 2 * self.wal_bytes()? > bytes_max => {
+            StateTask::Rewrite { bytes_max, .. } if self.rewritten_bytes()? > bytes_max => {
                 warn!("no disk space to rewrite the corrupt state database");
                 Ok(StateDone::Ended)
             }
-            StateTask::Rewrite { accepts_read_errors: false, .. } if !unreadable_blocks(files, STATE)?.is_empty() => {
+            StateTask::Rewrite { accepts_read_errors: false, .. } if self.has_unreadable_blocks()? => {
                 warn!("parts of the state database cannot be read; waiting for the disk before rewriting it");
                 Ok(StateDone::Ended)
             }
@@ -310,7 +354,7 @@ impl GroupDisk<'_> {
             StateTask::Thaw => sealed::thaw(conn).map(ended),
             StateTask::Install => snapshot::put_in_place(conn, files).map(|()| StateDone::Installed),
             StateTask::CopyAside(tail) => set_aside::keep(conn, files, store, *group, &tail).map(ended),
-            StateTask::MoveAside { bytes_max } if self.size(STATE)? + self.wal_bytes()? > bytes_max => {
+            StateTask::MoveAside { bytes_max } if self.state_bytes()? > bytes_max => {
                 warn!("the corrupt state database is deleted, because its replacement needs the disk space");
                 Ok(StateDone::Ended)
             }
@@ -331,7 +375,7 @@ impl GroupDisk<'_> {
         }
     }
 
-    /// Runs a task on the files of snapshots.
+    /// Runs a task on the files of snapshots and segments.
     ///
     /// # Errors
     /// The process must end.
@@ -357,11 +401,14 @@ impl GroupDisk<'_> {
             FileTask::Checkpoint => files.checkpoint_in_background(STATE).map(|()| FileDone::Checkpointed)?,
             FileTask::Begin(meta) => {
                 let stored = snapshot::begin(files, &meta, self.chunk_bytes)?;
-                FileDone::Begun { meta, stored, state_bytes: self.size(STATE)? + self.wal_bytes()? }
+                FileDone::Begun { meta, stored, state_bytes: self.state_bytes()? }
             }
-            FileTask::Store(chunk) => FileDone::Stored { id: chunk.id, stored: snapshot::store(files, &chunk)? },
+            FileTask::Store(chunk, bytes) => {
+                let stored = snapshot::store(files, &chunk)?;
+                FileDone::Stored { id: chunk.id, stored, growth_bytes: snapshot::growth_bytes(files, bytes)? }
+            }
             FileTask::MakeRoom { origin, snapshot, lacking_bytes } => {
-                set_aside::make_room(files, origin, snapshot, lacking_bytes)?;
+                set_aside::make_room(files, origin, snapshot, lacking_bytes, &self.store.segments)?;
                 FileDone::RoomMade
             }
             FileTask::Discard => snapshot::remove_incoming(files).map(|()| FileDone::Discarded)?,
@@ -369,7 +416,33 @@ impl GroupDisk<'_> {
                 let machine = snapshot::make_ready(files, self.store, &meta)?.map(Box::new);
                 FileDone::Verified { meta, machine }
             }
+            FileTask::RemoveSegments => {
+                self.store.segments.remove_unused(files.files)?;
+                FileDone::SegmentsRemoved
+            }
         })
+    }
+
+    /// Whether the disk fails to read a part of the state database, or of a segment that it refers to.
+    fn has_unreadable_blocks(&self) -> Result<bool, StorageError> {
+        let segments = self.store.segments.payloads().into_keys().map(segments::name);
+        for name in [STATE.to_owned()].into_iter().chain(segments) {
+            if !unreadable_blocks(&self.files, &name)?.is_empty() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// The disk space that deleting the state database would free.
+    fn state_bytes(&self) -> Result<u64, StorageError> {
+        Ok(self.size(STATE)? + self.wal_bytes()? + self.store.segments.bytes_of_state_alone())
+    }
+
+    /// The disk space that rewriting the state database takes. The copy has all payloads in its rows.
+    fn rewritten_bytes(&self) -> Result<u64, StorageError> {
+        let referred_bytes: u64 = self.store.segments.payloads().values().sum();
+        Ok(self.size(STATE)? + 2 * self.wal_bytes()? + referred_bytes)
     }
 
     fn wal_bytes(&self) -> Result<u64, StorageError> {

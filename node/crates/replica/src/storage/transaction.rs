@@ -11,7 +11,7 @@ use std::cell::OnceCell;
 use tokio_rusqlite::rusqlite::{self, Connection, OptionalExtension as _, Params, Row, Statement, ffi};
 
 /// A connection or a transaction, for reads that run in both.
-pub(super) trait Database {
+pub(crate) trait Database {
     /// Prepares one statement and lets `run` execute it. `run` must return the first error of that statement.
     fn with_statement<T>(
         &self,

@@ -21,6 +21,7 @@ pub(crate) fn settings(members: Membership, compaction: LogCompaction) -> Settin
     Settings {
         snapshot_gate: Default::default(),
         rollback_alarm: Default::default(),
+        segments: Default::default(),
         group: GroupId::FIRST,
         has_other_groups: false,
         raft: Config::new(NodeId(1), StorageId(1), members, 1),

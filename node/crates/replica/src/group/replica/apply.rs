@@ -121,6 +121,7 @@ impl Replica {
             self.tick_in_flight = None;
         }
         self.long_polls.applied(index);
+        let first_job = self.machine.service().jobs.next_id();
         let mut answers = match command {
             None => {
                 self.machine.apply_nothing(index.0);
@@ -128,6 +129,7 @@ impl Replica {
             }
             Some(command) => self.apply_command(index, command, effects),
         };
+        self.note_source(entry, first_job);
         // Answer the callers waiting at this index. If the term differs, another leader's entry replaced theirs.
         while let Some(first) = self.waiting.first_entry().filter(|first| first.key().0 <= index) {
             let ((waited_index, term), Callers { tickets, .. }) = first.remove_entry();
@@ -182,6 +184,7 @@ impl Replica {
         self.awaited.clear();
         self.database = Database::Sound;
         self.unwritten_entry_bytes = 0;
+        self.sources.clear();
         self.raft.set_origin(self.machine.service().placement.origin());
         let covered = self.waiting.extract_if(..=(index, Term(u64::MAX)), |_, _| true);
         let tickets: Vec<_> = covered.flat_map(|(_, callers)| callers.tickets.into_all()).collect();

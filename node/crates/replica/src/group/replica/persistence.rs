@@ -2,11 +2,15 @@
 //! and takes back key values that were evicted from memory.
 
 use bytes::Bytes;
+use raftdeck_jobs::{JobId, limits::PAYLOAD_ROW_BYTES_MIN};
 use raftdeck_raft::{Database, Entry, EntryKind, Index, LogStart};
-use raftdeck_state_machine::Service;
+use raftdeck_state_machine::{Feature, Service};
 
 use super::Replica;
-use crate::group::{Changes, Command};
+use crate::{
+    group::{Changes, Command},
+    storage::segments::Source,
+};
 
 impl Replica {
     /// Takes the changes that the state database lacks, together with the start of a log that continues from them.
@@ -20,6 +24,26 @@ impl Replica {
         let start = log.start_at(applied).expect("what is applied and not persisted is in the log");
         self.unwritten_entry_bytes = 0;
         Some((self.machine.take_changes(), start))
+    }
+
+    /// Remembers an entry that was just applied, if it may have a long payload of the jobs from `first_job` on.
+    pub(super) fn note_source(&mut self, entry: &Entry, first_job: JobId) {
+        let jobs = first_job..self.machine.service().jobs.next_id();
+        if let EntryKind::Command(command) = &entry.kind
+            && command.len() > PAYLOAD_ROW_BYTES_MIN
+            && !jobs.is_empty()
+        {
+            self.sources.push(Source { index: entry.index, command: command.clone(), jobs });
+        }
+    }
+
+    /// Takes the entries to whose bytes the changes that were just taken may refer.
+    ///
+    /// The only voter gets none. No peer could repair its payloads, so its state and its log have a copy each.
+    pub fn take_sources(&mut self) -> Vec<Source> {
+        let sources = std::mem::take(&mut self.sources);
+        let has_peers = self.raft.membership().voters.len() > 1;
+        if has_peers && self.machine.format().has(Feature::PayloadsInSegments) { sources } else { Vec::new() }
     }
 
     /// Records that these changes are in the state database.

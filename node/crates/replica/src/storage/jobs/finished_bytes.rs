@@ -21,7 +21,7 @@ use tokio_rusqlite::{
 use super::{
     expiries::{self, Expired, ExpiryCursor},
     failed,
-    payloads::{PIECE_IDS_PER_JOB, PIECES},
+    payloads::{self, Layout, PIECE_IDS_PER_JOB, PIECES},
     retention::general_queues,
 };
 use crate::storage::{
@@ -147,20 +147,24 @@ fn scan(
         "0".to_owned()
     };
     let ending_sql = failed::ending_sql(db)?;
+    let reference_sql = payloads::reference_sql();
+    let layout = Layout::of(db)?;
     let sql = format!(
-        "select seq, queue, {ending_sql}, length(record) + length(queue) + length(handler) + iif(payloads.id is null, 0,
-             length(payloads.bytes) + ({pieces_bytes_sql}))
+        "select seq, queue, {ending_sql}, length(record) + length(queue) + length(handler),
+             iif(payloads.id is null, 0, length(payloads.bytes) + ({pieces_bytes_sql})), {reference_sql}
          from finish_order cross join finished on finished.id = job left join payloads on payloads.id = job
          where seq between ? and ? order by seq {order}"
     );
     db.with_statement(&sql, |select| {
         let mut rows = select.query(seqs)?;
         while let Some(row) = rows.next()? {
+            let bytes_of = |column| row.get::<_, u32>(column).map_or(0, u64::from);
+            let referred_bytes = row.get_ref(5)?.as_blob().ok().and_then(|row| layout.referred_bytes(row));
             let job = FinishedJob {
                 seq: row.get(0)?,
                 queue: row.get_ref(1)?.as_str().unwrap_or_default(),
                 ending: failed::ending(row, 2),
-                bytes: ROW_BYTES + row.get::<_, u32>(3).map_or(0, u64::from),
+                bytes: ROW_BYTES + bytes_of(3) + referred_bytes.unwrap_or_else(|| bytes_of(4)),
             };
             if visit(&job).is_break() {
                 break;

@@ -4,6 +4,8 @@
 //! shared with rows that fit entirely, so a remainder of just over half a page would waste the other half. We therefore
 //! cut off a large remainder and store it as small *pieces* in `payload_pieces`. That table is created once every
 //! member can read it.
+//!
+//! A row may instead refer to a segment that has the bytes: see [`references`].
 
 use std::ops::RangeInclusive;
 
@@ -14,6 +16,7 @@ use tokio_rusqlite::{params, rusqlite};
 use crate::storage::{
     STATE,
     error::StorageError,
+    segments::references::{self, REFERENCE_BYTES},
     sqlite::{blob, delete_ranges, read_rows, runs},
     state::compression::{COMPRESSED, decompress},
     transaction::{Database, Transaction},
@@ -44,7 +47,7 @@ pub(crate) struct Layout {
 }
 
 impl Layout {
-    pub(crate) fn of(tx: &Transaction<'_>) -> rusqlite::Result<Layout> {
+    pub(crate) fn of(tx: &impl Database) -> rusqlite::Result<Layout> {
         Ok(Layout { page_bytes: tx.value::<u32>("pragma page_size")? as usize, has_pieces: tx.has_table(PIECES)? })
     }
 
@@ -63,6 +66,20 @@ impl Layout {
         let wastes_space = (self.piece_bytes()..self.page_bytes).contains(&(leaf_min + surplus));
         if self.has_pieces && wastes_space { bytes - surplus } else { bytes }
     }
+
+    /// Returns the size that a reference and its payload would have as a row and pieces. A job therefore keeps its size
+    /// when its payload moves. `None` if the row is no reference.
+    pub(crate) fn referred_bytes(self, row: &[u8]) -> Option<u64> {
+        let (_, place) = references::decode(row)?;
+        let bytes = 1 + place.length as usize;
+        let count_of_pieces = if self.row_bytes(bytes) < bytes { 2 } else { 0 };
+        Some((bytes + count_of_pieces) as u64)
+    }
+}
+
+/// An SQL expression for the row of `payloads` if it may be a reference, and otherwise null.
+pub(crate) fn reference_sql() -> String {
+    format!("iif(length(payloads.bytes) = {REFERENCE_BYTES}, payloads.bytes, null)")
 }
 
 /// Creates the table of pieces, which enables cutting payloads.
@@ -89,11 +106,25 @@ pub(crate) fn digest(tx: &Transaction<'_>, job: JobId) -> rusqlite::Result<Optio
 /// Stores a job's payload, compressed if possible, and cuts off pieces if that saves space.
 pub(crate) fn insert(tx: &Transaction<'_>, layout: Layout, job: &Job) -> rusqlite::Result<()> {
     assert_eq!(job.absent_bytes, 0, "job {} would lose its payload", job.id);
-    let id = job.id.0.cast_signed();
     // A payload may still be uncompressed if it comes from an older entry, a schedule or a stored record.
     let payload = job.payload.compressed();
-    let form = if payload.is_compressed() { COMPRESSED } else { PLAIN };
-    let mut bytes = [&[form], payload.stored()].concat();
+    store(tx, layout, (job.id.0.cast_signed(), job.payload_digest.cast_signed()), form(&payload), payload.stored())
+}
+
+/// Returns the first byte of a stored payload.
+pub(crate) fn form(payload: &Payload) -> u8 {
+    if payload.is_compressed() { COMPRESSED } else { PLAIN }
+}
+
+/// Writes the row and the pieces of a payload in its stored form.
+pub(crate) fn store(
+    tx: &Transaction<'_>,
+    layout: Layout,
+    (id, digest): (i64, i64),
+    form: u8,
+    stored: &[u8],
+) -> rusqlite::Result<()> {
+    let mut bytes = [&[form], stored].concat();
     let row_bytes = layout.row_bytes(bytes.len());
     if row_bytes < bytes.len() {
         let pieces = bytes[row_bytes..].chunks(layout.piece_bytes());
@@ -103,7 +134,7 @@ pub(crate) fn insert(tx: &Transaction<'_>, layout: Layout, job: &Job) -> rusqlit
         bytes.truncate(row_bytes);
         bytes.splice(..0, [HAS_PIECES, count as u8]);
     }
-    tx.execute("insert or replace into payloads values (?, ?, ?)", params![id, job.payload_digest.cast_signed(), bytes])
+    tx.execute("insert or replace into payloads values (?, ?, ?)", params![id, digest, bytes])
 }
 
 pub(crate) fn replace(tx: &Transaction<'_>, layout: Layout, job: &Job) -> rusqlite::Result<()> {
@@ -113,7 +144,7 @@ pub(crate) fn replace(tx: &Transaction<'_>, layout: Layout, job: &Job) -> rusqli
 
 pub(crate) fn delete(tx: &Transaction<'_>, jobs: Vec<i64>) -> rusqlite::Result<()> {
     let jobs = runs(jobs);
-    delete_ranges(tx, "payloads", &jobs)?;
+    references::release(tx, &jobs, || delete_ranges(tx, "payloads", &jobs))?;
     if tx.has_table(PIECES)? {
         delete_ranges(tx, PIECES, &Vec::from_iter(jobs.into_iter().map(piece_ids)))?;
     }
@@ -126,7 +157,11 @@ pub(crate) fn read(db: &impl Database, job: JobId) -> Result<Option<Payload>, St
     let mut rows =
         read_rows(db, "select bytes from payloads where id = ?", vec![id.into()], |row| match blob(row, 0)? {
             [HAS_PIECES, count, first @ ..] => decode(&join(db, id, first, *count)?),
-            bytes => decode(bytes),
+            bytes => match references::decode(bytes) {
+                Some((COMPRESSED, place)) => decompress(&place.read_beside(db)?).map(Bytes::from),
+                Some((_, place)) => place.read_beside(db).map(Bytes::from),
+                None => decode(bytes),
+            },
         })?;
     Ok(rows.pop().map(Payload::Plain))
 }

@@ -2,6 +2,8 @@
 
 pub(super) mod mark;
 pub(super) mod read;
+mod replay;
 pub(super) mod rows;
 pub(super) mod store;
 pub(super) mod tail;
+mod write;

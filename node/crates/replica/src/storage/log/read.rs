@@ -3,8 +3,10 @@
 //! Every returned entry matches its checksum and the hash chain. If the file is damaged, we return the reason along
 //! with the readable entries. [`crate::storage::startup`] compares those with the mark to decide whether acknowledged
 //! entries were lost.
+//!
+//! A row may refer to a segment for its entry's bytes. The last entries may be only there (see [`replay`]).
 
-use std::borrow::Cow;
+use std::{borrow::Cow, collections::BTreeMap};
 
 use bytes::Bytes;
 use raftdeck_raft::{Damage, Entry, EntryKind, GroupId, HardState, Index, LogStart, Membership, NodeId, Term};
@@ -15,6 +17,7 @@ use tokio_rusqlite::{
 
 use super::{
     mark::LogEnd,
+    replay::replay,
     rows::EntryRow,
     tail::{Tail, newest_membership},
 };
@@ -22,6 +25,11 @@ use crate::storage::{
     Identity, LOG,
     checksum::{Chain, RawEntry, membership_bytes, membership_from},
     error::StorageError,
+    files::Files,
+    segments::{
+        Place,
+        frames::{Cursor, Frame},
+    },
     sqlite::prepare,
     transaction::{Database as _, Transaction},
 };
@@ -34,6 +42,9 @@ pub(crate) const FORMAT: i64 = 8;
 
 /// Maximum number of attempts to scan past damage in a file.
 const SCANS_MAX: usize = 150;
+
+/// Added to the column `kind` if the column `payload` has the [`Place`] of the entry's bytes.
+pub(crate) const IN_SEGMENT: i64 = 16;
 
 /// Bits of the index in the key of an entry.
 const INDEX_BITS: u32 = 48;
@@ -123,7 +134,7 @@ pub(crate) struct LogRead {
     /// `None` if it was never written or cannot be read.
     pub(crate) hard: Option<HardState>,
     pub(crate) beginning: ChainedStart,
-    /// True if the chain at the beginning must be taken from that entry's row. The next entry then verifies it.
+    /// True if the chain at the beginning must be taken from that entry's row or frame. The next entry then verifies it.
     pub(crate) lacks_first_chain: bool,
     pub(crate) entries: Vec<Entry>,
     pub(crate) memory: EntryMemory,
@@ -131,6 +142,13 @@ pub(crate) struct LogRead {
     pub(crate) chains: Vec<Chain>,
     /// The rows of the entries, preceded by any remaining rows from before the start of the log.
     pub(crate) rows: Vec<EntryRow>,
+    /// The entries whose rows refer to a segment.
+    pub(crate) places: BTreeMap<Index, Place>,
+    pub(crate) cursor: Option<Cursor>,
+    /// The last entries, which were found after the cursor and have no rows.
+    pub(crate) replayed: Vec<Frame>,
+    /// The segment that could not be read, if that is the damage.
+    pub(crate) lost_segment: Option<u64>,
     /// The first damage found. A damaged file must not be written to.
     pub(crate) corruption: Option<String>,
 }
@@ -146,11 +164,10 @@ pub(crate) struct EntryMemory {
 
 impl LogRead {
     /// Appends a verified entry. If that exceeds the memory limit, unloads the commands of the oldest entries.
-    fn push(&mut self, entry: Entry, chain: Chain, row: EntryRow) {
+    pub(super) fn push(&mut self, entry: Entry, chain: Chain) {
         self.memory.bytes += entry.weight_bytes();
         self.entries.push(entry);
         self.chains.push(chain);
-        self.rows.push(row);
         while self.memory.bytes_max.is_some_and(|bytes_max| self.memory.bytes > bytes_max) {
             let oldest = &mut self.entries[self.memory.unloaded_entries];
             self.memory.unloaded_entries += 1;
@@ -173,11 +190,24 @@ impl LogRead {
         Some(ChainedStart { start, chain: self.chains[position] })
     }
 
+    /// Returns how many of `rows` are from before the start of the log.
+    pub(crate) fn compacted_rows(&self) -> usize {
+        self.rows.len() + self.replayed.len() - self.entries.len()
+    }
+
     /// Reads an unloaded entry again.
-    pub(crate) fn load(&self, conn: &Connection, group: GroupId, index: Index) -> Result<Entry, StorageError> {
-        // `rows` may start with rows from before the first entry, so skip those.
-        let key = self.position(index).map(|position| self.rows[self.rows.len() - self.entries.len() + position].key);
-        let entry = key.and_then(|key| read_by_key(conn, group, index, key));
+    pub(crate) fn load(
+        &self,
+        conn: &Connection,
+        files: &dyn Files,
+        group: GroupId,
+        index: Index,
+    ) -> Result<Entry, StorageError> {
+        let row = self.position(index).expect("an unloaded entry is in its log") + self.compacted_rows();
+        let entry = match self.rows.get(row) {
+            Some(row) => read_by_key(conn, files, group, index, row.key),
+            None => self.replayed[row - self.rows.len()].read(files),
+        };
         entry.ok_or_else(|| StorageError::Corrupt(format!("entry {index} cannot be read a second time")))
     }
 
@@ -243,6 +273,7 @@ impl LogRead {
 /// The file is in use, belongs to another node or has a different group count, or the disk fails. Damage is no error.
 pub(crate) fn read_logs(
     conn: &mut Connection,
+    files: &dyn Files,
     groups: usize,
     wanted: &Identity,
     bytes_max: Option<usize>,
@@ -254,15 +285,15 @@ pub(crate) fn read_logs(
     }
     read_owner(conn, wanted, &mut common).or_else(|error| common.note_damage(error))?;
     let mut reads = vec![common; groups];
-    read_groups(conn, GroupId::FIRST, &mut reads)?;
+    read_groups(conn, files, GroupId::FIRST, &mut reads)?;
     if reads.iter().all(|read| read.corruption.is_none()) {
         check_file(conn, groups).or_else(|error| reads[0].note_damage(error))?;
     }
     Ok(reads)
 }
 
-/// Reads one group's log, without checking which node the file belongs to.
-pub(crate) fn read_any_log(conn: &mut Connection, group: GroupId) -> Result<LogRead, StorageError> {
+/// Reads one group's log, without checking which node the file belongs to. `files` has its segments.
+pub(crate) fn read_any_log(conn: &mut Connection, files: &dyn Files, group: GroupId) -> Result<LogRead, StorageError> {
     let mut read = LogRead::default();
     let unknown = Identity { cluster_id: String::new(), node: NodeId(0) };
     let owned = prepare(conn, LOG, "FULL").and_then(|()| match read_owner(conn, &unknown, &mut read) {
@@ -270,14 +301,19 @@ pub(crate) fn read_any_log(conn: &mut Connection, group: GroupId) -> Result<LogR
         owned => owned,
     });
     match owned {
-        Ok(()) => read_groups(conn, group, std::slice::from_mut(&mut read))?,
+        Ok(()) => read_groups(conn, files, group, std::slice::from_mut(&mut read))?,
         Err(error) => read.note_damage(error)?,
     }
     Ok(read)
 }
 
 /// Reads the logs of the groups from `first` on, each up to its first entry that is missing or corrupt.
-fn read_groups(conn: &Connection, first: GroupId, reads: &mut [LogRead]) -> Result<(), StorageError> {
+fn read_groups(
+    conn: &Connection,
+    files: &dyn Files,
+    first: GroupId,
+    reads: &mut [LogRead],
+) -> Result<(), StorageError> {
     // The groups whose entries are still being read.
     let mut open_logs = Vec::new();
     for (group, read) in (first.0..).map(GroupId).zip(reads) {
@@ -296,12 +332,13 @@ fn read_groups(conn: &Connection, first: GroupId, reads: &mut [LogRead]) -> Resu
             }
         });
     }
-    scan(conn, first, open_logs, 0)
+    scan(conn, files, first, open_logs, 0)
 }
 
 /// Reads a log as if it had been compacted up to `start`, ignoring any corruption before that.
 pub(crate) fn read_after(
     conn: &Connection,
+    files: &dyn Files,
     group: GroupId,
     start: LogStart,
     broken: &LogRead,
@@ -316,7 +353,7 @@ pub(crate) fn read_after(
         beginning: ChainedStart { start, chain: broken.beginning.chain },
         ..LogRead::default()
     };
-    scan(conn, group, vec![Some(&mut read)], from)?;
+    scan(conn, files, group, vec![Some(&mut read)], from)?;
     Ok(read)
 }
 
@@ -324,6 +361,7 @@ pub(crate) fn read_after(
 /// we are not reading that group.
 fn scan(
     conn: &Connection,
+    files: &dyn Files,
     first: GroupId,
     mut open_logs: Vec<Option<&mut LogRead>>,
     mut from: i64,
@@ -334,7 +372,7 @@ fn scan(
     let scans_max = if has_place_column(conn).unwrap_or(false) { SCANS_MAX } else { 1 };
     for _ in 0..scans_max {
         let began = from;
-        match read_entries(conn, first, &mut open_logs, &mut from) {
+        match read_entries(conn, files, first, &mut open_logs, &mut from) {
             Err(error) if error.is_corruption() => corruption = corruption.or(Some(error.to_string())),
             done => {
                 done?;
@@ -345,10 +383,15 @@ fn scan(
         step = if from == began { step + step / 4 + 1 } else { 1 };
         from = from.saturating_add(step);
     }
-    for read in open_logs.into_iter().flatten() {
+    for read in open_logs.iter_mut().flatten() {
         read.corruption = read.corruption.take().or_else(|| corruption.clone());
     }
-    Ok(())
+    replay(conn, files, first, open_logs)
+}
+
+/// Returns a group's slot, among those of the groups from `first` on.
+pub(super) fn slot_of<T>(slots: &mut [T], first: GroupId, group: GroupId) -> Option<&mut T> {
+    slots.get_mut(usize::try_from(group.0.wrapping_sub(first.0)).ok()?)
 }
 
 /// Whether the entries have the column `place`, which only several groups need.
@@ -480,6 +523,7 @@ fn read_beginning(conn: &Connection, group: GroupId) -> Result<Option<ChainedSta
 /// Reads the rows from key `from` on, and advances `from`. Stops reading a group at its first missing or corrupt entry.
 fn read_entries(
     conn: &Connection,
+    files: &dyn Files,
     first: GroupId,
     open_logs: &mut [Option<&mut LogRead>],
     from: &mut i64,
@@ -493,12 +537,9 @@ fn read_entries(
     while let Some(row) = rows.next().map_err(&error)? {
         *from = row.get::<_, i64>(6).map_err(&error)?.saturating_add(1).max(*from);
         let group = GroupId(row.get::<_, i64>(0).map_err(&error)?.cast_unsigned() >> INDEX_BITS);
-        let Some(slot) = usize::try_from(group.0.wrapping_sub(first.0)).ok().and_then(|at| open_logs.get_mut(at))
-        else {
-            continue;
-        };
+        let Some(slot) = slot_of(open_logs, first, group) else { continue };
         if let Some(read) = slot
-            && let Err(error) = read_entry(row, group, read)
+            && let Err(error) = read_entry(row, files, group, read)
         {
             read.note_damage(error)?;
             *slot = None;
@@ -508,7 +549,7 @@ fn read_entries(
 }
 
 /// Verifies a row's index, checksum and hash chain, and appends its entry to `read`.
-fn read_entry(row: &Row<'_>, group: GroupId, read: &mut LogRead) -> Result<(), StorageError> {
+fn read_entry(row: &Row<'_>, files: &dyn Files, group: GroupId, read: &mut LogRead) -> Result<(), StorageError> {
     let error = StorageError::sqlite(LOG);
     let number = |column| row.get::<_, i64>(column).map(i64::cast_unsigned).map_err(&error);
     let index = Index(number(0)? & ((1 << INDEX_BITS) - 1));
@@ -525,12 +566,19 @@ fn read_entry(row: &Row<'_>, group: GroupId, read: &mut LogRead) -> Result<(), S
         read.rows.push(entry_row);
         return Ok(());
     }
-    let raw =
-        RawEntry { index, term: Term(number(1)?), kind: row.get(2).map_err(&error)?, payload: Cow::Owned(payload) };
     let expected = end.last.next();
     if index != expected {
         return Err(StorageError::Corrupt(format!("entry {expected} is missing")));
     }
+    let kind: i64 = row.get(2).map_err(&error)?;
+    let place = place_of(kind, &payload);
+    let raw = match place {
+        Some(place) => {
+            let bytes = place.read(files).inspect_err(|_| read.lost_segment = Some(place.segment))?;
+            RawEntry { index, term: Term(number(1)?), kind: kind - IN_SEGMENT, payload: Cow::Owned(bytes) }
+        }
+        None => RawEntry { index, term: Term(number(1)?), kind, payload: Cow::Owned(payload) },
+    };
     if row.get::<_, i64>(4).map_err(&error)? != i64::from(raw.checksum(group.0)) {
         return Err(StorageError::Corrupt(format!("entry {expected} does not match its checksum")));
     }
@@ -540,14 +588,32 @@ fn read_entry(row: &Row<'_>, group: GroupId, read: &mut LogRead) -> Result<(), S
         return Err(StorageError::Corrupt(format!("entry {expected} does not follow from the one before it")));
     }
     let unknown = || StorageError::Corrupt(format!("entry {expected} is of a kind that cannot be read"));
-    read.push(raw.decode().ok_or_else(unknown)?, chain, entry_row);
+    read.push(raw.decode().ok_or_else(unknown)?, chain);
+    read.rows.push(entry_row);
+    read.places.extend(place.map(|place| (index, place)));
     Ok(())
 }
 
+/// Returns where an entry's bytes are, from the columns `kind` and `payload`. `None` if they are in the row. A row with
+/// a corrupt place fails its checksum.
+fn place_of(kind: i64, payload: &[u8]) -> Option<Place> {
+    if kind > IN_SEGMENT { Place::decode(payload) } else { None }
+}
+
 /// Reads the entry of one row. `None` if it is gone or cannot be read.
-pub(crate) fn read_by_key(conn: &Connection, group: GroupId, index: Index, key: i64) -> Option<Entry> {
+pub(crate) fn read_by_key(
+    conn: &Connection,
+    files: &dyn Files,
+    group: GroupId,
+    index: Index,
+    key: i64,
+) -> Option<Entry> {
     let row = conn.first_row("select term, kind, payload, crc from entries where key = ?", [key], |row| row.try_into());
     let (term, kind, payload, crc): (i64, i64, Vec<u8>, u32) = row.ok()??;
+    let (kind, payload) = match place_of(kind, &payload) {
+        Some(place) => (kind - IN_SEGMENT, place.read(files).ok()?),
+        None => (kind, payload),
+    };
     let raw = RawEntry { index, term: Term(term.cast_unsigned()), kind, payload: payload.into() };
     if raw.checksum(group.0) == crc { raw.decode() } else { None }
 }

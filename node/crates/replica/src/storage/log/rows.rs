@@ -103,6 +103,24 @@ impl Rows {
         Some(self.archived[group.position()].iter().nth_back(usize::try_from(before).ok()?)?.key)
     }
 
+    /// Returns how many of a group's rows are archived.
+    pub(crate) fn archived_count(&self, group: GroupId) -> u64 {
+        self.archived[group.position()].len() as u64
+    }
+
+    /// Records the new size of a group's row, which is live or archived.
+    pub(crate) fn resize(&mut self, group: GroupId, row: EntryRow) {
+        let position = |rows: &VecDeque<EntryRow>| rows.binary_search_by_key(&row.key, |other| other.key).ok();
+        let live = &mut self.live[group.position()];
+        let archived = &mut self.archived[group.position()];
+        if let Some(position) = position(live) {
+            self.live_bytes = self.live_bytes + row.bytes() - live[position].bytes();
+            live[position] = row;
+        } else if let Some(position) = position(archived) {
+            archived[position] = row;
+        }
+    }
+
     /// Deletes the rows of a group's log, except for the first `kept`.
     pub(crate) fn truncate(&mut self, tx: &Transaction<'_>, group: GroupId, kept: usize) -> rusqlite::Result<()> {
         let removed = self.live[group.position()].split_off(kept);

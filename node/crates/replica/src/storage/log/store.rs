@@ -5,26 +5,36 @@
 //! - [`LogStore::append`] returns once everything it was given is on disk. It uses one transaction for any number of
 //!   writes and groups. It also writes the mark, and syncs it if the term, vote or damage changed;
 //! - the stored log consists of a start and the entries after it, without gaps. Compacted rows may remain for a while
-//!   (see `rows`).
+//!   (see `rows`);
+//! - a large batch is flushed in a segment, and its transaction is not (see `segments::frames`). Such a batch
+//!   only appends and compacts: a vote or a truncation is always flushed in `log.db`;
+//! - a compacted entry keeps its claim on a segment until the compaction is flushed.
 //!
 //! After a compaction, the start keeps the hash chain of the last removed entry, so that the following entries still
 //! match. After a snapshot, a new chain begins.
 
 use std::{ops::RangeInclusive, sync::Arc};
 
-use raftdeck_raft::{Damage, Entry, GroupId, HardState, Index, LogStart, Term, Write, WriteSeq};
+use raftdeck_raft::{Damage, Entry, GroupId, HardState, Index, LogStart, Write, WriteSeq};
 use tokio_rusqlite::{params, rusqlite::Connection};
 
 use super::{
     mark::{DurableWatermark, LogEnd},
-    read::{ChainedStart, FORMAT, LogRead, Owner, hard_checksum, packed_index, read_by_key, signed, upgrade},
+    read::{ChainedStart, FORMAT, LogRead, Owner, read_by_key, signed, upgrade},
     rows::{EntryRow, Rows},
+    write::{RowWriter, StoredLog, end_at, insert, insert_reference, write_beginning, write_hard},
 };
 use crate::storage::{
     LOG,
-    checksum::{Chain, RawEntry, membership_bytes},
+    checksum::RawEntry,
     error::StorageError,
-    transaction::{Database, Transaction},
+    files::Files,
+    segments::{
+        MOVED_BYTES_MAX, Segments,
+        frames::{Appender, Cursor, Frame, Header},
+    },
+    sqlite::set_synchronous,
+    transaction::Transaction,
 };
 
 /// The log of a group as found on disk.
@@ -41,21 +51,6 @@ pub struct LoadedLog {
     pub joins: bool,
 }
 
-/// Where the stored log begins and ends.
-#[derive(Clone, Debug)]
-struct StoredLog {
-    beginning: ChainedStart,
-    /// The end of the log, as recorded in the mark.
-    end: LogEnd,
-}
-
-impl StoredLog {
-    /// The number of entries up to an index.
-    fn count_to(&self, index: Index) -> usize {
-        usize::try_from(index.0 - self.beginning.start.index.0).expect("the entries are in memory")
-    }
-}
-
 /// The open logs of all groups.
 #[derive(Debug)]
 pub struct LogStore {
@@ -63,27 +58,71 @@ pub struct LogStore {
     /// For each group, as of the last transaction.
     stored: Vec<StoredLog>,
     rows: Rows,
+    appender: Appender,
+    /// Whether SQLite flushes its commits. If not, a power cut may lose the last transactions.
+    flushes: bool,
 }
 
 impl LogStore {
-    /// Creates a store that continues the logs that were read.
-    pub(crate) fn resume(mark: DurableWatermark, reads: &[LogRead]) -> LogStore {
+    fn new(
+        files: &dyn Files,
+        mark: DurableWatermark,
+        owner: &Owner,
+        stored: Vec<StoredLog>,
+        rows: Rows,
+    ) -> Result<LogStore, StorageError> {
+        let segments = Segments::open(files, stored.len())?;
+        let appender =
+            Appender { files: files.directory(), segments, storage_id: owner.storage_id.clone(), cursor: None };
+        Ok(LogStore { mark: Arc::new(mark), stored, rows, appender, flushes: true })
+    }
+
+    /// Creates a store that continues the logs that were read. Gives the replayed entries their rows.
+    pub(crate) fn resume(
+        conn: &mut Connection,
+        files: &dyn Files,
+        mark: DurableWatermark,
+        owner: &Owner,
+        reads: &[LogRead],
+    ) -> Result<LogStore, StorageError> {
         let stored = reads.iter().map(|read| {
             let end = LogEnd { hard: read.hard.unwrap_or_default(), ..read.end() };
             StoredLog { beginning: read.beginning.clone(), end }
         });
-        let mut rows = Rows::new(reads.len());
+        let mut store = LogStore::new(files, mark, owner, stored.collect(), Rows::new(reads.len()))?;
         for (group, read) in GroupId::all(reads.len()).zip(reads) {
-            read.rows.iter().for_each(|row| rows.push(group, *row));
-            rows.archive(group, read.rows.len() - read.entries.len());
-            rows.keep_archived(group, 0);
+            read.rows.iter().for_each(|row| store.rows.push(group, *row));
+            store.rows.archive(group, read.compacted_rows());
+            store.rows.keep_archived(group, 0);
+            for (index, place) in &read.places {
+                store.appender.segments.claim_entry(group, *index, *place);
+            }
         }
-        LogStore { mark: Arc::new(mark), stored: stored.collect(), rows }
+        store.appender.cursor = reads[0].cursor;
+        if store.appender.open_segment().is_some() {
+            let replayed = Vec::from_iter(reads.iter().flat_map(|read| read.replayed.iter().copied()));
+            store.appender.write_again(&replayed)?;
+            // Close the segment, so that no later start finds more in it than this one.
+            store.appender.close();
+            let tx = store.begin_transaction(conn, true)?;
+            for frame in &replayed {
+                insert_reference(&tx, &mut store.rows, &store.appender.segments, frame)?;
+            }
+            store.commit(tx, true)?;
+        }
+        Ok(store)
+    }
+
+    /// The ledger of the segments, as the first group sees it.
+    #[must_use]
+    pub fn segments(&self) -> Segments {
+        self.appender.segments.clone()
     }
 
     /// Writes each group's initial log to a file with empty tables, in one transaction, and then writes the mark.
     pub(crate) fn begin<'a>(
         conn: &mut Connection,
+        files: &dyn Files,
         mark: DurableWatermark,
         owner: &Owner,
         logs: impl ExactSizeIterator<Item = (ChainedStart, &'a [Entry], HardState)>,
@@ -118,7 +157,7 @@ impl LogStore {
             stored.push(StoredLog { beginning, end: LogEnd { hard, ..end } });
         }
         tx.commit().map_err(&error)?;
-        let store = LogStore { mark: Arc::new(mark), stored, rows };
+        let store = LogStore::new(files, mark, owner, stored, rows)?;
         store.set_mark()?;
         Ok(store)
     }
@@ -158,17 +197,38 @@ impl LogStore {
     ) -> Result<(), StorageError> {
         let error = StorageError::sqlite(LOG);
         self.lower_mark(conn, batch)?;
-        let tx = Transaction::begin(conn).map_err(&error)?;
+        let open_segment = self.appender.open_segment();
+        let frames = self.append_frames(batch)?;
+        // A start looks for frames only in the segment that the cursor names.
+        let has_new_segment = self.appender.open_segment() != open_segment;
+        let flushes = frames.is_empty() || has_new_segment;
+        let moves_cursor = !frames.is_empty() || !self.flushes;
+        let tx = self.begin_transaction(conn, flushes)?;
+        if has_new_segment {
+            Cursor::make_table(&tx).map_err(&error)?;
+        }
+        let mut writer =
+            RowWriter { tx: &tx, rows: &mut self.rows, segments: &self.appender.segments, frames: frames.iter() };
         // `has_hard_state_changed` is set if any term, vote or damage changes. Only then do we wait for the mark to be synced.
         let mut has_hard_state_changed = false;
+        // The entries that a truncation or a snapshot removes.
+        let mut removed = Vec::new();
         for (group, writes) in batch {
             let current = &mut self.stored[group.position()];
-            let before = current.end.hard;
-            writes.as_ref().iter().try_for_each(|write| apply_write(&tx, &mut self.rows, *group, current, write))?;
-            has_hard_state_changed |= current.end.hard != before;
+            let before = current.end;
+            for write in writes.as_ref() {
+                writer.apply(*group, current, write)?;
+                if write.from <= before.last {
+                    removed.push((*group, write.from..before.last.next()));
+                }
+            }
+            has_hard_state_changed |= current.end.hard != before.hard;
         }
         let has_shrunk = self.rows.sweep(&tx).map_err(&error)?;
-        tx.commit().map_err(&error)?;
+        self.commit(tx, moves_cursor)?;
+        for (group, indexes) in removed {
+            self.appender.segments.release_entries(group, indexes);
+        }
         self.mark.set(&self.ends())?;
         if has_hard_state_changed {
             self.mark.sync()?;
@@ -180,19 +240,116 @@ impl LogStore {
         Ok(())
     }
 
+    /// Appends a large batch to a segment, and returns its frames. Returns none for a batch that goes into its rows.
+    fn append_frames(&mut self, batch: &[(GroupId, impl AsRef<[Write]>)]) -> Result<Vec<Frame>, StorageError> {
+        let limits = self.appender.segments.limits();
+        let writes = batch.iter().flat_map(|(_, writes)| writes.as_ref());
+        let sizes = writes.flat_map(|write| &write.entries).map(|entry| RawEntry::from(entry).payload.len());
+        let long_bytes: usize = sizes.filter(|bytes| *bytes >= limits.referred_bytes_min).sum();
+        let only_extends = |(group, writes): &(GroupId, _)| {
+            self.stored[group.position()].is_only_extended_by(AsRef::<[Write]>::as_ref(writes))
+        };
+        if long_bytes == 0 || long_bytes < limits.batch_bytes_min || !batch.iter().all(only_extends) {
+            return Ok(Vec::new());
+        }
+        let mut entries = Vec::new();
+        for (group, writes) in batch {
+            let mut chain = self.stored[group.position()].end.chain;
+            for entry in writes.as_ref().iter().flat_map(|write| &write.entries) {
+                let raw = RawEntry::from(entry);
+                let header = Header::of(*group, &raw, chain);
+                chain = header.chain;
+                entries.push((header, raw));
+            }
+        }
+        self.appender.append(&entries)
+    }
+
+    /// Begins a transaction, whose commit is flushed only if `flushes` is set.
+    fn begin_transaction<'a>(&mut self, conn: &'a Connection, flushes: bool) -> Result<Transaction<'a>, StorageError> {
+        let error = StorageError::sqlite(LOG);
+        if self.flushes != flushes {
+            set_synchronous(conn, if flushes { "FULL" } else { "NORMAL" }).map_err(&error)?;
+            self.flushes = flushes;
+        }
+        Transaction::begin(conn).map_err(error)
+    }
+
+    /// Commits a transaction. `writes_cursor` must be set if the cursor has changed, and after a commit without a flush.
+    /// A flush also covers all earlier commits, so we then release the entries that those have compacted.
+    fn commit(&mut self, tx: Transaction<'_>, writes_cursor: bool) -> Result<(), StorageError> {
+        let error = StorageError::sqlite(LOG);
+        if writes_cursor && let Some(cursor) = &mut self.appender.cursor {
+            cursor.is_flushed = self.flushes;
+            cursor.write(&tx).map_err(&error)?;
+        }
+        tx.commit().map_err(error)?;
+        if self.flushes && self.appender.cursor.is_some() {
+            for (group, stored) in GroupId::all(self.stored.len()).zip(&self.stored) {
+                let first = stored.beginning.start.index.next().0.saturating_sub(self.rows.archived_count(group));
+                self.appender.segments.release_entries(group, Index(0)..Index(first));
+            }
+        }
+        Ok(())
+    }
+
+    /// Moves a group's next entries from the segment that is being emptied into their rows.
+    ///
+    /// # Errors
+    /// The disk failed: the process must end.
+    pub fn move_entries(&mut self, conn: &mut Connection, group: GroupId) -> Result<(), StorageError> {
+        let segments = self.appender.segments.of_group(group);
+        let Some(victim) = segments.victim() else { return Ok(()) };
+        let is_open = self.appender.open_segment() == Some(victim);
+        if is_open {
+            self.appender.close();
+        }
+        let mut moved = Vec::new();
+        let mut moved_bytes = 0;
+        for index in segments.entries_in(group, victim) {
+            // An entry without a row was compacted, and the flush below releases it.
+            let Some(key) = self.key(group, index) else { continue };
+            let Some(entry) = read_by_key(conn, &*self.appender.files, group, index, key) else {
+                segments.skip(victim);
+                break;
+            };
+            moved_bytes += entry.weight_bytes();
+            moved.push((key, entry));
+            if moved_bytes >= MOVED_BYTES_MAX {
+                break;
+            }
+        }
+        let tx = self.begin_transaction(conn, true)?;
+        for (key, entry) in &moved {
+            let raw = RawEntry::from(entry);
+            tx.execute("update entries set kind = ?, payload = ? where key = ?", params![raw.kind, &*raw.payload, key])
+                .map_err(StorageError::sqlite(LOG))?;
+            self.rows.resize(group, EntryRow { key: *key, payload_bytes: raw.payload.len() });
+        }
+        self.commit(tx, true)?;
+        if is_open {
+            segments.close_segment();
+        }
+        if let (Some((_, first)), Some((_, last))) = (moved.first(), moved.last()) {
+            segments.release_entries(group, first.index..last.index.next());
+        }
+        Ok(())
+    }
+
     /// Reads entries for a follower, including archived ones. Returns `None` if any is gone or unreadable, in which
     /// case the follower gets a snapshot.
     pub fn read(&self, conn: &Connection, group: GroupId, indexes: &RangeInclusive<Index>) -> Option<Vec<Entry>> {
-        let start = self.stored[group.position()].beginning.start.index.0;
-        let read = |index: u64| {
-            // Entries up to the start of the log are in the archive.
-            let key = match start.checked_sub(index) {
-                Some(before) => self.rows.archived_key(group, before)?,
-                None => self.rows.key(group, index - start - 1)?,
-            };
-            read_by_key(conn, group, Index(index), key)
-        };
-        (indexes.start().0..=indexes.end().0).map(read).collect()
+        let read = |index: Index| read_by_key(conn, &*self.appender.files, group, index, self.key(group, index)?);
+        (indexes.start().0..=indexes.end().0).map(Index).map(read).collect()
+    }
+
+    /// Returns the key of an entry's row. Entries up to the start of the log are in the archive.
+    fn key(&self, group: GroupId, index: Index) -> Option<i64> {
+        let start = self.stored[group.position()].beginning.start.index;
+        match start.0.checked_sub(index.0) {
+            Some(before) => self.rows.archived_key(group, before),
+            None => self.rows.key(group, index.0 - start.0 - 1),
+        }
     }
 
     /// Lowers the mark of each group from which this batch removes entries. The mark moves to the last entry that
@@ -234,151 +391,12 @@ impl LogStore {
         self.stored[group.position()] =
             StoredLog { beginning: ChainedStart::default(), end: LogEnd { hard, ..LogEnd::default() } };
         self.set_mark()?;
-        let tx = Transaction::begin(conn).map_err(&error)?;
+        let tx = self.begin_transaction(conn, true)?;
         self.rows.clear(&tx, group).map_err(&error)?;
         write_beginning(&tx, group, &ChainedStart::default())?;
         write_hard(&tx, group, hard)?;
-        tx.commit().map_err(&error)?;
+        self.commit(tx, true)?;
+        self.appender.segments.release_entries(group, Index(0)..last.next());
         Ok(hard)
     }
-}
-
-/// Executes one write inside a transaction.
-fn apply_write(
-    tx: &Transaction<'_>,
-    rows: &mut Rows,
-    group: GroupId,
-    current: &mut StoredLog,
-    write: &Write,
-) -> Result<(), StorageError> {
-    // Apply the parts in order: move the start, truncate replaced entries, append new ones, and store the term and
-    // vote.
-    if let Some(start) = &write.start {
-        move_start(tx, rows, group, current, start, write.from)?;
-        rows.keep_archived(group, write.archived);
-    }
-    if write.from <= current.end.last {
-        let kept = end_at(tx, rows, group, current, write.from.prev())?;
-        rows.truncate(tx, group, current.count_to(kept.last)).map_err(StorageError::sqlite(LOG))?;
-        current.end = LogEnd { hard: current.end.hard, ..kept };
-    }
-    for entry in &write.entries {
-        current.end = insert(tx, rows, group, current.end, entry)?;
-    }
-    if write.hard != current.end.hard {
-        write_hard(tx, group, write.hard)?;
-        current.end.hard = write.hard;
-    }
-    Ok(())
-}
-
-/// Moves the start of the stored log: after a compaction, or to the end of a snapshot.
-fn move_start(
-    tx: &Transaction<'_>,
-    rows: &mut Rows,
-    group: GroupId,
-    current: &mut StoredLog,
-    start: &LogStart,
-    from: Index,
-) -> Result<(), StorageError> {
-    let LogStart { index, term, .. } = *start;
-    assert!(index >= current.beginning.start.index, "the start of the log would move back to {index}");
-    // If the log has the new start entry, keep the entries after it and continue the hash chain. Otherwise a snapshot
-    // replaces the whole log.
-    let known = find_end(tx, rows, group, current, index)?.filter(|known| known.last_term == term);
-    current.beginning = match known {
-        Some(known) => {
-            rows.archive(group, current.count_to(index));
-            ChainedStart { start: start.clone(), chain: known.chain }
-        }
-        None => {
-            assert_eq!(from, index.next(), "a snapshot that the log does not contain replaces the whole log");
-            rows.truncate(tx, group, 0).map_err(StorageError::sqlite(LOG))?;
-            let beginning = ChainedStart::after(start.clone());
-            current.end = LogEnd { hard: current.end.hard, ..beginning.end() };
-            beginning
-        }
-    };
-    write_beginning(tx, group, &current.beginning)
-}
-
-/// Returns what the mark would record if the log ended at `index`.
-fn end_at(
-    db: &impl Database,
-    rows: &Rows,
-    group: GroupId,
-    stored: &StoredLog,
-    index: Index,
-) -> Result<LogEnd, StorageError> {
-    let missing = || StorageError::Corrupt(format!("entry {index} is missing"));
-    find_end(db, rows, group, stored, index)?.ok_or_else(missing)
-}
-
-/// Like [`end_at`], but returns `None` if the log has no entry at `index`.
-fn find_end(
-    db: &impl Database,
-    rows: &Rows,
-    group: GroupId,
-    stored: &StoredLog,
-    index: Index,
-) -> Result<Option<LogEnd>, StorageError> {
-    if index == stored.beginning.start.index {
-        return Ok(Some(stored.beginning.end()));
-    }
-    let Some(key) = rows.key(group, index.0.wrapping_sub(stored.beginning.start.index.next().0)) else {
-        return Ok(None);
-    };
-    let row: Option<(i64, Vec<u8>)> = db
-        .first_row("select term, chain from entries where key = ?", [key], |row| row.try_into())
-        .map_err(StorageError::sqlite(LOG))?;
-    let Some((term, chain)) = row else { return Ok(None) };
-    let chain = <[u8; 16]>::try_from(chain)
-        .map_err(|_| StorageError::Corrupt(format!("the chain of entry {index} has the wrong length")))?;
-    let hard = HardState::default();
-    Ok(Some(LogEnd { last: index, last_term: Term(term.cast_unsigned()), chain: Chain(chain), hard }))
-}
-
-/// Appends an entry to a log that ends at `current`, and returns the new end.
-fn insert(
-    tx: &Transaction<'_>,
-    rows: &mut Rows,
-    group: GroupId,
-    current: LogEnd,
-    entry: &Entry,
-) -> Result<LogEnd, StorageError> {
-    assert_eq!(entry.index, current.last.next(), "a write leaves a gap in the stored log");
-    let raw = RawEntry::from(entry);
-    let chain = current.chain.extended(&raw);
-    let packed = packed_index(group, raw.index);
-    // With several groups, SQLite assigns the next key, so that all groups append to the end of the table.
-    let sql = if rows.has_several_groups() {
-        "insert into entries (place, term, kind, payload, crc, chain) values (?, ?, ?, ?, ?, ?)"
-    } else {
-        "insert into entries (key, term, kind, payload, crc, chain) values (?, ?, ?, ?, ?, ?)"
-    };
-    let row = params![packed, signed(raw.term.0), raw.kind, &*raw.payload, raw.checksum(group.0), &chain.0[..]];
-    let key = tx.with_statement(sql, |insert| insert.insert(row)).map_err(StorageError::sqlite(LOG))?;
-    rows.push(group, EntryRow { key, payload_bytes: raw.payload.len() });
-    Ok(LogEnd { last: entry.index, last_term: entry.term, chain, hard: current.hard })
-}
-
-fn write_beginning(tx: &Transaction<'_>, group: GroupId, beginning: &ChainedStart) -> Result<(), StorageError> {
-    let ChainedStart { start: LogStart { index, term, membership }, chain } = beginning;
-    let checksum = beginning.checksum(group);
-    let membership = membership_bytes(membership);
-    let row = params![signed(group.0), signed(index.0), signed(term.0), &chain.0[..], membership, checksum];
-    tx.execute("insert or replace into starts values (?, ?, ?, ?, ?, ?)", row).map_err(StorageError::sqlite(LOG))
-}
-
-fn write_hard(tx: &Transaction<'_>, group: GroupId, hard: HardState) -> Result<(), StorageError> {
-    let HardState { term, voted_for, damage } = hard;
-    let vote = voted_for.map_or(0, |n| n.0);
-    let Damage { until, term: damage_term } = damage.unwrap_or(Damage { until: Index(0), term: Term(0) });
-    let checksum = hard_checksum(group, hard).into();
-    let row = [signed(group.0), signed(term.0), signed(vote), checksum, signed(until.0), signed(damage_term.0)];
-    tx.execute(
-        "insert or replace into hard (grp, term, voted_for, crc, damage_until, damage_term) values (?, ?, ?, ?, ?, ?)",
-        row,
-    )
-    .map_err(StorageError::sqlite(LOG))
 }

@@ -34,6 +34,7 @@ use crate::{
             mark::{DurableWatermark, MarkContent},
             read::{move_to_cluster, read_any_log},
         },
+        segments::trailer,
         snapshot::{
             self,
             backup::{self, BackupError},
@@ -147,6 +148,7 @@ fn unpack(
     let io = StorageError::io(STATE);
     let inspect = |group: GroupId, is_held: &mut bool| {
         let files = GroupFiles { files, group };
+        trailer::absorb(&files, INSTALLING)?;
         if !*is_held {
             let conn = files.connect(INSTALLING)?;
             *is_held = state::store::check(&conn)?.has_work;
@@ -163,7 +165,7 @@ fn unpack(
         if is_held && !is_own(group) {
             return Ok(());
         }
-        GroupFiles { files, group }.write_at(INSTALLING, at, chunk).map_err(&io)
+        trailer::write_at(&GroupFiles { files, group }, INSTALLING, at, chunk).map_err(&io)
     })?;
     inspect(current, &mut is_held)?;
     Ok((headers, is_held))
@@ -279,7 +281,7 @@ fn owner(files: &dyn Files) -> Result<Identity, StorageError> {
     };
     // SQLite fails on an unreadable block, so try a copy, which has zeros there.
     copy(files, LOG, (files, INSTALLING))?;
-    let read = files.connect(INSTALLING).and_then(|mut conn| read_any_log(&mut conn, GroupId::FIRST));
+    let read = files.connect(INSTALLING).and_then(|mut conn| read_any_log(&mut conn, files, GroupId::FIRST));
     remove(files, INSTALLING)?;
     read.ok().and_then(|read| read.owner).map(|owner| owner.identity).ok_or(error)
 }

@@ -15,6 +15,7 @@ use crate::storage::{
     damaged_files::{copy, damaged, exists, remove, set_aside_as},
     error::StorageError,
     files::Files,
+    segments::Segments,
     snapshot,
     state::{self, offline_copy::StateCopy, store::StateStore},
 };
@@ -65,11 +66,12 @@ pub(crate) fn make_room(
     origin: Origin,
     snapshot: Index,
     lacking_bytes: u64,
+    segments: &Segments,
 ) -> Result<(), StorageError> {
     let name = damaged(STATE);
     let bytes = files.size(&name).map_err(StorageError::io(STATE))?;
     // Keep the file if deleting it would not free enough space, or if we cannot compare origins.
-    if bytes.is_none_or(|bytes| bytes < lacking_bytes) || !origin.is_recorded() {
+    if bytes.is_none_or(|bytes| bytes + segments.usage().set_aside_bytes < lacking_bytes) || !origin.is_recorded() {
         return Ok(());
     }
     // A file with a different or unknown origin may be the last copy of its jobs.
@@ -80,6 +82,7 @@ pub(crate) fn make_room(
     if is_covered.unwrap_or(false) {
         warn!("{name} is deleted: the snapshot of the leader has all its data, and needs its disk space");
         remove(files, &name)?;
+        segments.remove_unused(&*files.directory())?;
     }
     Ok(())
 }

@@ -6,7 +6,8 @@
 //! ```
 //!
 //! The header is the [`BackupHeader`] that the node sends before the database. It includes the database's size and
-//! hash, so a damaged or truncated file is always detected.
+//! hash, so a damaged or truncated file is always detected. From log format 10 on, the database may end in a
+//! [`trailer`], which its size and hash include.
 //!
 //! With several groups, all of this is repeated for each group, in the order of their ids.
 //!
@@ -38,6 +39,7 @@ use crate::{
         error::StorageError,
         files::Files,
         rescue::salvage::{Goal, Losses, Salvage, Salvaged, Scope},
+        segments::trailer,
         snapshot,
         sqlite::{checkpoint, close},
         state::{
@@ -202,11 +204,12 @@ fn write_copy(files: &dyn Files, mut machine: Machine) -> Result<(), StorageErro
     close(conn)
 }
 
-/// Counts the users in the copy.
+/// Counts the users in the copy, which [`trailer::write_at`] has stored.
 ///
 /// # Errors
 /// The copy is damaged or cannot be read.
 pub fn count_users(files: &dyn Files) -> Result<usize, StorageError> {
+    trailer::absorb(files, BACKUP)?;
     Ok(state::store::check(&files.connect(BACKUP)?)?.users)
 }
 

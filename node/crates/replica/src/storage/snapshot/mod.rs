@@ -1,4 +1,5 @@
-//! Receives and installs a snapshot. A snapshot is the leader's state database (see [`sealed`]).
+//! Receives and installs a snapshot. A snapshot is the leader's state database (see [`sealed`]), followed by the
+//! payloads that it refers to (see [`trailer`]).
 //!
 //! ```text
 //! ──chunks──> incoming.db ──checked, renamed──> installing.db ──adopted, synced──> state.db
@@ -26,6 +27,7 @@ use super::{
     error::StorageError,
     files::Files,
     scratch,
+    segments::trailer,
     sqlite::{checkpoint, close, prepare},
     state::{self, copy::copy_rows, store::StateStore},
 };
@@ -76,6 +78,9 @@ pub(super) fn sweep(files: &dyn Files) -> Result<(), StorageError> {
             files.remove(&format!("{name}{suffix}")).map_err(io)?;
         }
     }
+    if !damaged_files::exists(files, INCOMING)? {
+        files.remove(trailer::RECEIVED).map_err(io)?;
+    }
     [INSTALLING, BACKUP].into_iter().try_for_each(|output| scratch::sweep(files, output))
 }
 
@@ -112,7 +117,7 @@ pub fn begin(files: &dyn Files, meta: &SnapshotMeta, chunk_bytes: usize) -> Resu
     let is_same_snapshot = files.size(INCOMING_DESCRIPTOR).map_err(io)?.is_some()
         && files.read_at(INCOMING_DESCRIPTOR, 0, 2 * descriptor.len()).map_err(io)? == descriptor;
     if is_same_snapshot {
-        let stored = files.size(INCOMING).map_err(io)?.unwrap_or(0);
+        let stored = trailer::size(files, INCOMING).map_err(io)?;
         // A crash may have cut the last chunk that was stored.
         let whole_chunks = stored - stored % chunk_bytes as u64;
         match stored.cmp(&meta.bytes) {
@@ -134,10 +139,15 @@ pub fn store(files: &dyn Files, chunk: &Chunk) -> Result<u64, StorageError> {
     if crc32fast::hash(&chunk.bytes) != chunk.checksum {
         return Ok(chunk.offset);
     }
-    match files.write_at(INCOMING, chunk.offset, &chunk.bytes) {
+    match trailer::write_at(files, INCOMING, chunk.offset, &chunk.bytes) {
         Err(error) if error.kind() == std::io::ErrorKind::StorageFull => Ok(chunk.offset),
         written => written.map(|()| chunk.offset + chunk.bytes.len() as u64).map_err(io),
     }
+}
+
+/// Returns the disk space that installing the snapshot takes on top of its `bytes`, as far as it has arrived.
+pub(super) fn growth_bytes(files: &dyn Files, bytes: u64) -> Result<u64, StorageError> {
+    trailer::growth_bytes(files, INCOMING, bytes).map_err(io)
 }
 
 /// Verifies a fully received snapshot and prepares it for [`put_in_place`]. Returns the state machine that it contains.
@@ -147,26 +157,22 @@ pub fn store(files: &dyn Files, chunk: &Chunk) -> Result<u64, StorageError> {
 /// A file operation failed.
 pub fn make_ready(files: &dyn Files, store: &StateStore, meta: &SnapshotMeta) -> Result<Option<Machine>, StorageError> {
     let is_intact = files.size(INCOMING).map_err(io)?.is_some()
-        && sealed::hash(|offset| files.read_at(INCOMING, offset, CHUNK_BYTES).map_err(io))?
+        && sealed::hash(|offset| trailer::read_at(files, INCOMING, offset, CHUNK_BYTES).map_err(io))?
             == (meta.bytes, meta.checksum);
     if !is_intact {
         remove_incoming(files)?;
         return Ok(None);
     }
     files.rename(INCOMING, INSTALLING).map_err(io)?; // Its content changes from here on.
-    remove_incoming(files)?;
-    let conn = files.connect(INSTALLING)?;
-    match adopt(&conn, store, meta) {
-        Ok(machine) => {
-            close(conn)?;
-            files.sync(INSTALLING).map_err(io)?;
-            Ok(Some(machine))
-        }
-        Err(error) if error.is_corruption() => {
-            drop(conn);
-            sweep(files)?;
-            Ok(None)
-        }
+    files.remove(INCOMING_DESCRIPTOR).map_err(io)?;
+    let adopted = trailer::absorb(files, INSTALLING).and_then(|()| {
+        let conn = files.connect(INSTALLING)?;
+        let machine = adopt(&conn, store, meta)?;
+        close(conn).map(|()| machine)
+    });
+    match adopted {
+        Ok(machine) => files.sync(INSTALLING).map(|()| Some(machine)).map_err(io),
+        Err(error) if error.is_corruption() => sweep(files).map(|()| None),
         Err(error) => Err(error),
     }
 }
@@ -245,5 +251,5 @@ pub fn install_empty(conn: &mut Connection, files: &dyn Files) -> Result<(), Sto
 }
 
 pub(super) fn remove_incoming(files: &dyn Files) -> Result<(), StorageError> {
-    [INCOMING, INCOMING_DESCRIPTOR].into_iter().try_for_each(|name| files.remove(name)).map_err(io)
+    [INCOMING, trailer::RECEIVED, INCOMING_DESCRIPTOR].into_iter().try_for_each(|name| files.remove(name)).map_err(io)
 }

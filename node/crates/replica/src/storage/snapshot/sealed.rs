@@ -10,7 +10,8 @@
 //! Invariants:
 //! - a database with a corrupt record is not sealed;
 //! - a chunk that has changed since the seal is not sent, whether a bit has flipped or the file was thawed;
-//! - free pages are sent as zeros, because they may hold jobs and keys that were deleted.
+//! - free pages are sent as zeros, because they may hold jobs and keys that were deleted;
+//! - the payloads that the database refers to follow it (see [`trailer`]). Their segments stay while it is frozen.
 
 use std::{io::Write, ops::Range};
 
@@ -23,6 +24,10 @@ use crate::storage::{
     STATE,
     error::StorageError,
     files::Files,
+    segments::{
+        references,
+        trailer::{self, Trailer},
+    },
     sqlite::{checkpoint, drop_cache, set_checkpoints},
     state::{self, store::Checked},
     transaction::Database as _,
@@ -56,16 +61,21 @@ struct ChunkedFile {
     chunk_bytes: usize,
     /// The bytes that are not in use, in order.
     unused: Vec<Range<u64>>,
+    /// Where the trailer begins.
+    database_bytes: u64,
+    trailer: Trailer,
 }
 
-/// Keeps `state.db` as it is now, until [`thaw`]. Returns its size.
+/// Keeps `state.db` as it is now, until [`thaw`]. Returns its size, with the payloads that it refers to.
 ///
 /// # Errors
 /// The disk failed: the process must end.
 pub fn freeze(conn: &Connection, files: &dyn Files) -> Result<u64, StorageError> {
     checkpoint(conn)?;
     set_checkpoints(conn, false)?;
-    Ok(files.size(STATE).map_err(StorageError::io(STATE))?.unwrap_or(0))
+    // If this cannot be read, the seal reports the corruption.
+    let referred_bytes = references::total_bytes(conn).unwrap_or(0);
+    Ok(referred_bytes.saturating_add(files.size(STATE).map_err(StorageError::io(STATE))?.unwrap_or(0)))
 }
 
 /// Moves what was written since [`freeze`] into `state.db`.
@@ -88,7 +98,14 @@ pub fn seal(files: &dyn Files, name: &'static str, chunk_bytes: usize) -> Result
     let Checked { applied, voters, log_format, .. } = state::store::check(&conn)?;
     let jobs = conn.value("select (select count(*) from live) + (select count(*) from finished)");
     let jobs: i64 = jobs.map_err(StorageError::sqlite(STATE))?;
-    let file = ChunkedFile { name, chunk_bytes, unused: unused_bytes(files, name)? };
+    let header = files.read_at(name, 0, FREE_LIST_AT).map_err(StorageError::io(STATE))?;
+    let file = ChunkedFile {
+        name,
+        chunk_bytes,
+        unused: unused_bytes(files, name)?,
+        database_bytes: trailer::database_bytes(&header),
+        trailer: Trailer::of(&conn, chunk_bytes)?,
+    };
     let mut checksums = Vec::new();
     let (bytes, checksum) = hash(|offset| {
         let chunk = file.read(files, offset)?;
@@ -143,7 +160,8 @@ impl Sealed {
 impl ChunkedFile {
     /// Reads the chunk at `offset` in the form in which we send it.
     fn read(&self, files: &dyn Files, offset: u64) -> Result<Vec<u8>, StorageError> {
-        let mut chunk = files.read_at(self.name, offset, self.chunk_bytes).map_err(StorageError::io(STATE))?;
+        let bytes_max = self.database_bytes.saturating_sub(offset).min(self.chunk_bytes as u64) as usize;
+        let mut chunk = files.read_at(self.name, offset, bytes_max).map_err(StorageError::io(STATE))?;
         // The receiver gets no write-ahead log, so change the header to say that the database has none.
         if offset == 0
             && let Some(modes) = chunk.get_mut(JOURNAL_MODES)
@@ -156,6 +174,9 @@ impl ChunkedFile {
         for unused in self.unused[first..].iter().take_while(|unused| unused.start < end) {
             let [from, to] = [unused.start, unused.end].map(|at| (at.clamp(offset, end) - offset) as usize);
             chunk[from..to].fill(0);
+        }
+        if let Some(offset) = end.checked_sub(self.database_bytes) {
+            self.trailer.read((files, self.name), offset, self.chunk_bytes - chunk.len(), &mut chunk)?;
         }
         Ok(chunk)
     }

@@ -62,7 +62,7 @@ use super::{
     },
     read_errors::await_readable,
     rescue::recovery,
-    snapshot,
+    segments, snapshot,
 };
 
 /// How an operator makes a node accept an old copy, or a directory that was never here.
@@ -99,7 +99,13 @@ pub(super) fn open_for_restore(
     identity: &Identity,
     log_bytes: usize,
 ) -> Result<OpenedNode, StorageError> {
-    let opened = open_files(files, groups, identity, log_bytes)?;
+    let mut opened = open_files(files, groups, identity, log_bytes)?;
+    let segments = opened.log_store.segments();
+    for (group, OpenedGroup { state, state_store, .. }) in GroupId::all(groups).zip(&mut opened.groups) {
+        state_store.segments = segments.of_group(group);
+        state_store.report_segments(state)?;
+    }
+    segments.read_pins(files)?;
     if let Err(error) = generation::record_start(files, &opened.groups[0].found.storage_id, groups) {
         warn!("cannot advance the generation of the data directory: {error}");
     }
@@ -128,7 +134,8 @@ fn open_files(
     let mark = files.mark()?; // Locks the directory.
     write_again(files, groups)?;
     let (mut log, mut reads) = open_log(files, groups, identity, is_new, Some(log_bytes))?;
-    if log.is_none() && await_readable(files, LOG)? {
+    let unread = reads.iter().find_map(|read| read.lost_segment).map_or_else(|| LOG.to_owned(), segments::name);
+    if log.is_none() && await_readable(files, &unread)? {
         (log, reads) = open_log(files, groups, identity, is_new, Some(log_bytes))?;
     }
     let (mark, reading) = DurableWatermark::open(mark, groups)?;

@@ -48,7 +48,9 @@ pub(super) fn plan_group(
         && read.owner.is_some()
         && position.start.index >= read.end().last
     {
-        match connect_to_damaged_log(files).and_then(|conn| read_after(&conn, group, position.start.clone(), read)) {
+        match connect_to_damaged_log(files)
+            .and_then(|conn| read_after(&conn, files, group, position.start.clone(), read))
+        {
             Ok(rest) if !rest.entries.is_empty() => return Ok(plan(&rest, mark, state)),
             Err(error) if !error.is_corruption() => return Err(error),
             Ok(_) | Err(_) => {}
@@ -161,7 +163,7 @@ impl Plan {
             None => &connect_to_damaged_log(files)?,
         };
         for entry in &mut self.entries[..count] {
-            *entry = read.load(conn, group, entry.index)?;
+            *entry = read.load(conn, files, group, entry.index)?;
         }
         Ok(())
     }

@@ -67,7 +67,7 @@ pub(in crate::storage) fn open_log(
     // Disable the checkpoint on close for now, so that a damaged file can be set aside unchanged.
     let keep = |conn: &Connection, on| conn.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, on);
     keep(&conn, true).map_err(StorageError::sqlite(LOG))?;
-    let reads = read_logs(&mut conn, groups, identity, bytes_max)?;
+    let reads = read_logs(&mut conn, files, groups, identity, bytes_max)?;
     if reads.iter().any(|read| read.corruption.is_some()) {
         return Ok((None, reads));
     }

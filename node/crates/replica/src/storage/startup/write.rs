@@ -92,17 +92,17 @@ pub(super) fn apply_log_plans(
             drop(log);
             set_log_aside(files, reads)?;
             let mut conn = files.connect(LOG)?;
-            read_logs(&mut conn, 1, &owner.identity, None)?; // Creates the tables.
+            read_logs(&mut conn, files, 1, &owner.identity, None)?; // Creates the tables.
             (conn, true)
         }
     };
     if is_empty {
         let logs = plans.iter().map(|plan| (plan.beginning.clone(), &plan.entries[..], plan.hard));
-        let store = LogStore::begin(&mut conn, mark, owner, logs)?;
+        let store = LogStore::begin(&mut conn, files, mark, owner, logs)?;
         return Ok((conn, store));
     }
     // We keep the log file, and only write the hard states and starts that the plans have changed.
-    let mut store = LogStore::resume(mark, reads);
+    let mut store = LogStore::resume(&mut conn, files, mark, owner, reads)?;
     let mut hard_state_writes = Vec::new();
     let mut start_writes = Vec::new();
     for (group, (read, Plan { beginning, entries, hard, .. })) in GroupId::all(plans.len()).zip(reads.iter().zip(plans))
@@ -180,8 +180,8 @@ pub(super) fn start_as_new_member(
     set_log_aside(files, reads)?;
     let (mark, _) = DurableWatermark::open(files.mark()?, groups)?;
     let mut log = files.connect(LOG)?;
-    read_logs(&mut log, 1, identity, None)?; // Creates the tables.
-    let log_store = LogStore::begin(&mut log, mark, &owner, std::iter::repeat_n(Default::default(), groups))?;
+    read_logs(&mut log, files, 1, identity, None)?; // Creates the tables.
+    let log_store = LogStore::begin(&mut log, files, mark, &owner, std::iter::repeat_n(Default::default(), groups))?;
     write_id_file(files, &owner.storage_id)?;
     let groups = GroupFiles::all(files, groups).map(|files| apply_state_plan(&files, &owner, Plan::default(), None));
     Ok(OpenedNode { log, log_store, groups: groups.collect::<Result<_, _>>()? })

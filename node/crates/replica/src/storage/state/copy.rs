@@ -1,4 +1,4 @@
-//! Copies a state database row by row, so that the copy has new pages and indexes.
+//! Copies a state database row by row, so that the copy has new pages and indexes, and refers to no segment.
 //!
 //! A job or payload on an unreadable page becomes a row that fails its checksum. This turns a broken table into
 //! individual corrupt records, which [`repair`](crate::storage::rescue::repair) fetches from a peer.
@@ -17,6 +17,7 @@ use crate::storage::{
         payloads::{PIECES, piece_ids},
         rows::read_job,
     },
+    segments::references::{self, USES},
     transaction::{Database as _, Transaction},
 };
 
@@ -57,6 +58,10 @@ pub(crate) fn copy_rows(
     if broken.iter().any(|table| table == PIECES) {
         copying.rest_of_pieces(to)?;
     }
+    references::resolve(&copying.tx, |place| {
+        serve_reads();
+        place.read_beside(from)
+    })?;
     copying.finish().map_err(error)
 }
 
@@ -81,10 +86,11 @@ impl<'a> Copying<'a> {
         self.tx.commit()
     }
 
-    /// Returns the names and definitions of the schema objects of one kind.
+    /// Returns the names and definitions of the schema objects of one kind, as far as the copy needs them.
     fn objects(&self, kind: &str) -> rusqlite::Result<Vec<(String, String)>> {
-        let sql = "select name, sql from sqlite_schema where type = ? and name not like 'sqlite%' order by rowid";
-        self.from.prepare(sql)?.query_map([kind], |row| row.try_into())?.collect()
+        let sql = "select name, sql from sqlite_schema where type = ? and name not like 'sqlite%' and name != ?
+                   order by rowid";
+        self.from.prepare(sql)?.query_map([kind, USES], |row| row.try_into())?.collect()
     }
 
     /// Creates the original's schema objects of these kinds in the copy.

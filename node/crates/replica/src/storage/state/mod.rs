@@ -4,6 +4,6 @@ pub(super) mod compression;
 pub(super) mod copy;
 pub(super) mod offline_copy;
 pub(super) mod record;
-mod schema;
+pub(super) mod schema;
 pub mod scrub;
 pub(super) mod store;

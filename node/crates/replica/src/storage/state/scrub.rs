@@ -17,6 +17,7 @@ use crate::storage::{
     error::StorageError,
     jobs::{self, payloads::Layout, store::COMPLETED},
     rescue::repair::{self, JOB_TABLES, TABLES},
+    segments::references,
     sqlite::{blob, drop_cache},
     transaction::{Database as _, Transaction},
 };
@@ -48,6 +49,7 @@ pub fn step(conn: &Connection, from: Cursor, bytes_max: u64, moves_payloads: boo
     if from == Cursor::default() {
         drop_cache(conn)?; // A small database would otherwise never be read from its file.
         schema::check(conn)?;
+        references::uses(conn)?;
     }
     let mut step = Step { conn, bytes_max, moves_payloads, scrubbed: Scrubbed::default(), to_move: Vec::new() };
     let mut after = from.after;

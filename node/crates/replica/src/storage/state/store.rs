@@ -36,6 +36,10 @@ use crate::{
         error::StorageError,
         files::Files,
         jobs::{self, deletion, expired, finish_times, finished_bytes},
+        segments::{
+            Segments,
+            references::{self, Source},
+        },
         sqlite::{STATE_CACHE_BYTES_MAX, blob, checkpoint, is_frozen, prepare, read_rows, set_cache},
         transaction::{Database, Transaction},
     },
@@ -65,6 +69,8 @@ pub struct StateStore {
     pub deleted_bytes_max: usize,
     /// Memory for pages of the database.
     pub cache_bytes: u64,
+    /// The group's claims on segments.
+    pub segments: Segments,
 }
 
 /// The position of the state database in the log.
@@ -104,6 +110,7 @@ pub(crate) fn read(conn: &mut Connection) -> Result<StateRead, StorageError> {
     prepare(conn, STATE, "FULL")?;
     schema::check(conn)?;
     Transaction::run(conn, make_tables).map_err(StorageError::sqlite(STATE))?;
+    references::uses(conn)?; // Without them, we could not tell which segments to keep.
     let read = read_prepared(conn)?;
     // If there are blocks but we could not use them, they are corrupt or outdated.
     if !read.uses_blocks && jobs::blocks::has_any(conn) {
@@ -317,6 +324,7 @@ pub(crate) fn check_records(conn: &Connection) -> Result<LiveSummary, StorageErr
     if check != "ok" {
         return Err(StorageError::Corrupt(format!("{STATE}: {check}")));
     }
+    references::check(conn)?;
     let (live, finished, digest) = jobs::store::check(conn)?;
     let counted = read_meta(conn)?.map_or((0, 0), |meta| (meta.finish_seq, meta.finished_digest));
     if counted != (finished, digest) {
@@ -360,7 +368,17 @@ impl StateStore {
             returns_all_pages: false,
             deleted_bytes_max: LogCompaction::default().deleted_bytes_max,
             cache_bytes: STATE_CACHE_BYTES_MAX,
+            segments: Segments::default(),
         }
+    }
+
+    /// Claims the segments that the database refers to, and releases the others. All its writes must be durable.
+    pub(crate) fn report_segments(&self, conn: &Connection) -> Result<(), StorageError> {
+        let uses = references::uses(conn)?;
+        if !uses.is_empty() || self.segments.has_payloads() {
+            self.segments.report(uses, is_frozen(conn)?);
+        }
+        Ok(())
     }
 
     pub(crate) fn storage_id(&self) -> &str {
@@ -404,11 +422,23 @@ impl StateStore {
     /// # Errors
     /// The disk failed, or the database is damaged. Nothing was written.
     pub fn write(&self, conn: &mut Connection, changes: &Changes, start: &LogStart) -> Result<bool, StorageError> {
+        self.write_referring(conn, changes, start, &[])
+    }
+
+    /// Like [`StateStore::write`]. If one of `sources` is in a segment, its jobs refer to their payloads there.
+    pub(crate) fn write_referring(
+        &self,
+        conn: &mut Connection,
+        changes: &Changes,
+        start: &LogStart,
+        sources: &[Source],
+    ) -> Result<bool, StorageError> {
         assert_eq!(start.index, Index(changes.applied), "the state and the start of the log are at different indexes");
         let error = StorageError::sqlite(STATE);
         // Set this every time, because installing a snapshot replaces the connection.
         set_cache(conn, self.cache_bytes).map_err(&error)?;
         let tx = Transaction::begin(conn).map_err(&error)?;
+        references::insert(&tx, &references::locate(&self.segments, &changes.records.jobs, sources)).map_err(&error)?;
         jobs::store::write(&tx, &changes.records)?;
         changes.tables.iter().try_for_each(|table| write_table(&tx, table)).map_err(&error)?;
         // This write replaces the row `meta`, so it does not matter if the old one is corrupt.

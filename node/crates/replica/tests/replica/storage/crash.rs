@@ -55,6 +55,10 @@ impl MarkFile for FailingMark {
 }
 
 impl Files for Failing {
+    fn directory(&self) -> Arc<dyn Files> {
+        self.files.directory()
+    }
+
     fn connect_frozen(&self, name: &str) -> Result<Connection, StorageError> {
         self.files.connect_frozen(name)
     }
@@ -85,6 +89,22 @@ impl Files for Failing {
 
     fn sync(&self, name: &str) -> io::Result<()> {
         self.files.sync(name)
+    }
+
+    fn create(&self, name: &str) -> io::Result<()> {
+        self.files.create(name)
+    }
+
+    fn write_durably(&self, name: &str, offset: u64, parts: &[&[u8]]) -> io::Result<()> {
+        self.files.write_durably(name, offset, parts)
+    }
+
+    fn truncate(&self, name: &str, bytes: u64) -> io::Result<()> {
+        self.files.truncate(name, bytes)
+    }
+
+    fn list(&self, directory: &str) -> io::Result<Vec<String>> {
+        self.files.list(directory)
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {

@@ -4,7 +4,7 @@
 //! id file, which holds the storage id, lives beside the data directory. It survives [`Drive::wipe`], but not
 //! [`Drive::lose`].
 
-use std::io;
+use std::{io, sync::Arc};
 
 use raftdeck_replica::storage::{Files, MARK, MarkFile, StorageError};
 use tokio_rusqlite::rusqlite::Connection;
@@ -25,8 +25,13 @@ impl Drive {
 }
 
 impl Files for Drive {
+    fn directory(&self) -> Arc<dyn Files> {
+        Arc::new(self.handle())
+    }
+
     fn connect_frozen(&self, name: &str) -> Result<Connection, StorageError> {
-        super::glue::connect_frozen(self.number, name)
+        super::glue::connect_frozen(self.registration.0, name)
+            .and_then(|conn| self.with_segments(conn))
             .map_err(|source| StorageError::Sqlite { file: "data directory", source })
     }
 
@@ -51,7 +56,7 @@ impl Files for Drive {
     fn read_at(&self, name: &str, offset: u64, bytes_max: usize) -> io::Result<Vec<u8>> {
         self.with_process(|shared, run| {
             let offset = usize::try_from(offset).map_err(io::Error::other)?;
-            let left = shared.file(name)?.bytes().len().saturating_sub(offset);
+            let left = shared.files.get(name).ok_or(io::ErrorKind::NotFound)?.bytes().len().saturating_sub(offset);
             let mut bytes = vec![0; bytes_max.min(left)];
             let read = shared.read(name, run, offset, &mut bytes)?;
             bytes.truncate(read);
@@ -70,6 +75,28 @@ impl Files for Drive {
 
     fn sync(&self, name: &str) -> io::Result<()> {
         self.with_process(|shared, run| shared.sync(name, run).map(|()| shared.sync_directory()))
+    }
+
+    fn create(&self, name: &str) -> io::Result<()> {
+        self.with_process(|shared, run| shared.create(name, run))?;
+        self.sync(name)
+    }
+
+    fn write_durably(&self, name: &str, offset: u64, parts: &[&[u8]]) -> io::Result<()> {
+        self.with_process(|shared, run| {
+            shared.files.get(name).ok_or(io::ErrorKind::NotFound)?;
+            shared.write(name, run, None, usize::try_from(offset).map_err(io::Error::other)?, &parts.concat())?;
+            shared.sync(name, run)
+        })
+    }
+
+    fn truncate(&self, name: &str, bytes: u64) -> io::Result<()> {
+        self.with_process(|shared, run| shared.shorten(name, run, usize::try_from(bytes).map_err(io::Error::other)?))
+    }
+
+    fn list(&self, directory: &str) -> io::Result<Vec<String>> {
+        let inside = |name: &String| Some(name.strip_prefix(directory)?.strip_prefix('/')?.to_owned());
+        self.with_process(|shared, _| Ok(shared.files.keys().filter_map(inside).collect()))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {

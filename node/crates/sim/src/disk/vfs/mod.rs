@@ -45,7 +45,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard},
 };
 
-use raftdeck_replica::storage::MarkFile;
+use raftdeck_replica::storage::{MarkFile, segments};
 use tokio_rusqlite::rusqlite::{self, Connection};
 
 use self::{
@@ -61,9 +61,13 @@ pub type Image = BTreeMap<String, Vec<u8>>;
 /// A simulated disk.
 #[derive(Debug)]
 pub struct Drive {
-    number: u64,
+    registration: Arc<Registration>,
     shared: Arc<Mutex<Shared>>,
 }
+
+/// The number under which SQLite finds a drive, until this is dropped.
+#[derive(Debug)]
+struct Registration(u64);
 
 impl Drive {
     /// Creates an empty drive.
@@ -90,7 +94,12 @@ impl Drive {
 
     fn register(shared: Shared) -> Drive {
         let shared = Arc::new(Mutex::new(shared));
-        Drive { number: glue::register(&shared), shared }
+        Drive { registration: Arc::new(Registration(glue::register(&shared))), shared }
+    }
+
+    /// Returns another handle of this same drive.
+    fn handle(&self) -> Drive {
+        Drive { registration: Arc::clone(&self.registration), shared: Arc::clone(&self.shared) }
     }
 
     /// Copies this drive, including unsynced writes. Connections are not copied.
@@ -104,7 +113,11 @@ impl Drive {
     /// # Errors
     /// If SQLite cannot open it.
     pub fn connect(&self, file: &str) -> rusqlite::Result<Connection> {
-        glue::connect(self.number, file)
+        self.with_segments(glue::connect(self.registration.0, file)?)
+    }
+
+    fn with_segments(&self, conn: Connection) -> rusqlite::Result<Connection> {
+        segments::attach(&conn, Arc::new(self.handle())).map(|()| conn)
     }
 
     /// Opens the mark file, creating it if necessary.
@@ -266,9 +279,9 @@ impl Drive {
     }
 }
 
-impl Drop for Drive {
+impl Drop for Registration {
     fn drop(&mut self) {
-        glue::unregister(self.number);
+        glue::unregister(self.0);
     }
 }
 

@@ -1,7 +1,8 @@
 //! A *salvaged copy* is a new database with every good row of a state database, plus a list of where rows may be
 //! missing.
 //!
-//! Its pages are intact, so the rest of the salvage can use plain SQL. Tables that a node can derive are left out.
+//! Its pages are intact, so the rest of the salvage can use plain SQL. Tables that a node can derive are left out, and
+//! payloads from segments are copied into their rows.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,6 +24,7 @@ use crate::storage::{
         self,
         payloads::{PIECE_IDS_PER_JOB, PIECES},
     },
+    segments::references,
     sqlite::close,
     state::{
         self,
@@ -93,6 +95,10 @@ impl SalvagedCopy {
                 salvaged.gaps.insert(table, gaps);
             }
         }
+        references::resolve(&tx, |place| {
+            serve_reads();
+            place.read(pages.files)
+        })?;
         tx.commit().map_err(&error)?;
         salvaged.read_head(&conn)?;
         close(conn)?;

@@ -202,27 +202,33 @@ impl Salvage {
         }
         let draft = draft_of(self.output);
         copy(directory.files, name, (scratch, &draft))?;
-        self.add_draft_of_log(directory.group, name, scratch)?;
+        self.add_draft_of_log(directory, name, scratch)?;
         // Each entry has its own checksum, so those after a corrupt frame of the write-ahead log can be trusted.
         if let Some(pages) = Pages::past_bad_frame(directory.files, name)? {
             pages.write_to(scratch, &draft)?;
-            self.add_draft_of_log(directory.group, name, scratch)?;
+            self.add_draft_of_log(directory, name, scratch)?;
         }
         Ok(())
     }
 
     /// Reads the copy of the log with this name, and removes that copy.
-    fn add_draft_of_log(&mut self, group: GroupId, name: &str, scratch: &dyn Files) -> Result<(), StorageError> {
+    fn add_draft_of_log(
+        &mut self,
+        directory: &GroupFiles<&dyn Files>,
+        name: &str,
+        scratch: &dyn Files,
+    ) -> Result<(), StorageError> {
+        let GroupFiles { files, group } = *directory;
         let draft = draft_of(self.output);
         let mut conn = scratch.connect(&draft)?;
-        let log = read_any_log(&mut conn, group)?;
+        let log = read_any_log(&mut conn, files, group)?;
         if name == LOG {
             self.cluster_ids.extend(log.owner.as_ref().map(|owner| owner.identity.cluster_id.clone()));
         }
         if log.corruption.is_some() {
             // A corrupt entry is harmless if a state has applied it, so also read the log from each state's position.
             let positions = self.states.iter().filter_map(|state| state.position.clone());
-            let rests = positions.filter_map(|position| read_after(&conn, group, position, &log).ok());
+            let rests = positions.filter_map(|position| read_after(&conn, files, group, position, &log).ok());
             self.logs.extend(rests.filter(|rest| !rest.entries.is_empty()).map(LogRead::into_tail));
         }
         self.logs.push(log.into_tail());

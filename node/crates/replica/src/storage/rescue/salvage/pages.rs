@@ -61,7 +61,7 @@ type Visit<'a> = &'a mut dyn FnMut(Found) -> Result<(), StorageError>;
 
 /// The pages of a database file, overlaid with the committed pages of its write-ahead log.
 pub(super) struct Pages<'a> {
-    files: &'a dyn Files,
+    pub(super) files: &'a dyn Files,
     name: &'a str,
     wal: String,
     /// For each page in the write-ahead log, the offset of its newest committed version.
