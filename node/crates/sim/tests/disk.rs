@@ -3,6 +3,7 @@
 mod failed_writes;
 mod groups;
 mod script;
+mod segments;
 mod unreadable;
 
 use std::{fs, path::Path};

@@ -99,6 +99,9 @@ fn a_follower_without_room_for_two_states_gives_up_the_old_one() {
     }
     cluster.run_for(3_000_000).unwrap();
     settle(&mut cluster, leader);
+    // While the log has the same payloads, the state takes no space of its own.
+    cluster.control(FOLLOWER, Control::Compact).unwrap();
+    cluster.run_for(100_000).unwrap();
     cluster.crash(FOLLOWER);
     cluster.request(leader, Op::OPEN_SESSION).unwrap();
     cluster.run_for(500_000).unwrap();

@@ -305,6 +305,23 @@ fn watches_hold_their_invariants() {
 }
 
 #[test]
+fn seeds_check_segments() {
+    let options = SwarmOptions { seconds: 8, nodes: Some(3), groups: 1, only: None, transcript: false };
+    let mut missing =
+        BTreeSet::from(["power-cut-beside-segments", "segment-removed", "payloads-moved", "snapshot-with-trailer"]);
+    // These seeds have no follow-up run.
+    for seed in (1..400).filter(|seed| matches!(seed % 24, 1 | 6 | 9 | 13 | 21 | 22)) {
+        let outcome = run_seed(seed, &options);
+        assert_eq!(outcome.violation, None, "raftdeck sim --nodes 3 --seed {seed} --seconds 8");
+        missing.retain(|what| !outcome.counts.reached.contains_key(what));
+        if missing.is_empty() {
+            return;
+        }
+    }
+    panic!("no seed reaches {missing:?}");
+}
+
+#[test]
 #[ignore = "dozens of runs of three groups"]
 fn replicas_move_although_the_controller_fails() {
     let options = SwarmOptions { seconds: 12, nodes: None, groups: 3, only: None, transcript: false };

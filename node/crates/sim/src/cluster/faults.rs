@@ -242,7 +242,7 @@ impl Cluster {
         }
         self.damaged_at = self.committed();
         if let Some(node) = self.nodes.get_mut(&id) {
-            node.disk.note_damage();
+            node.disk.note_damage(by_corruption);
         }
     }
 

@@ -92,6 +92,9 @@ pub struct Options {
     pub crash_truncating: f64,
     /// The fraction of snapshots in which one byte reads back wrong after sealing.
     pub corrupt_snapshots: f64,
+    /// If set, each node draws the size of its segments from this, and which batches go there. Otherwise all nodes have
+    /// the limits of a server, which few simulated batches reach.
+    pub segment_bytes: Option<RangeInclusive<u64>>,
 }
 
 impl Options {
@@ -120,6 +123,7 @@ impl Options {
             free_bytes_min: 0,
             crash_truncating: 0.0,
             corrupt_snapshots: 0.0,
+            segment_bytes: None,
         }
     }
 }
@@ -322,9 +326,9 @@ impl Cluster {
     }
 
     fn add_node(&mut self, id: NodeId) -> &mut Node {
-        let seed = self.options.seed;
+        let Options { seed, segment_bytes, .. } = &self.options;
         self.nodes.entry(id).or_insert_with(|| Node {
-            disk: Disk::new(id, seed),
+            disk: Disk::new(id, *seed, segment_bytes.clone()),
             disk_held: false,
             disk_hangs: false,
             disk_us: None,

@@ -127,6 +127,7 @@ impl Cluster {
             budget,
             snapshot_gate: node.snapshot_gate.clone(),
             rollback_alarm: node.rollback.alarm.clone(),
+            segments: started.segments,
             pacing,
         };
         let machine = if started.machine.applied() == 0 { new_machine(self.group) } else { started.machine };

@@ -1,6 +1,8 @@
 //! Performs the disk tasks that the schedulers issue. Each task takes some virtual time, and only affects the disk when
 //! that time is up. A disk error crashes the node.
 
+use std::collections::BTreeMap;
+
 use raftdeck_raft::NodeId;
 use raftdeck_replica::storage::{
     MARK_SYNCED_AFTER_MS, STATE, StorageError,
@@ -68,10 +70,11 @@ impl Cluster {
             Task::Log(LogTask::Delete) => self.check_deletion(id)?,
             Task::State(StateTask::MoveAside { .. }) => self.note_damage(id, true),
             Task::State(StateTask::Clear) => self.check_dropped_state(id)?,
-            Task::Log(LogTask::Read(_)) | Task::State(_) | Task::File(_) => {}
+            Task::Log(LogTask::Read(_) | LogTask::MoveEntries) | Task::State(_) | Task::File(_) => {}
         }
         match self.perform(id, task) {
             Ok(done) => {
+                self.check_segments(id, &done)?;
                 let now_us = self.now_us;
                 let up = self.up_mut(id).expect("the node is up");
                 up.scheduler.finished(Uptime(up.ms_at(now_us)), done);
@@ -79,6 +82,26 @@ impl Cluster {
             Err(error) => self.disk_failed(id, &error),
         }
         Ok(())
+    }
+
+    fn check_segments(&mut self, id: NodeId, done: &Done) -> Result<(), Violation> {
+        let node = self.nodes.get_mut(&id).expect("the node exists");
+        let scheduler = &node.up.as_ref().expect("the node is up").scheduler;
+        let is_replaced = scheduler.is_replacing() || scheduler.health().is_held_up;
+        let is_settled = !is_replaced && scheduler.replica().condition().has_state();
+        node.disk.check_segments(done, is_settled)
+    }
+
+    /// Checks the segments of all nodes, which must have been at rest for a while.
+    pub(crate) fn check_settled_segments(&self) -> Result<(), Violation> {
+        self.nodes.values().try_for_each(|node| node.disk.check_settled_segments())
+    }
+
+    /// Adds the situations with segments that the nodes have reached to `reached`.
+    pub(crate) fn count_segment_situations(&self, reached: &mut BTreeMap<&'static str, u64>) {
+        for (situation, times) in self.nodes.values().flat_map(|node| node.disk.reached()) {
+            *reached.entry(situation).or_default() += times;
+        }
     }
 
     /// Performs a task on the node's disk, and simulates corrupt snapshots.

@@ -5,11 +5,11 @@
 //! database of a node that is down.
 
 use raftdeck_jobs::RESULT_TABLE;
-use raftdeck_replica::storage::STATE;
+use raftdeck_replica::storage::{STATE, segments};
 use rand::{Rng, RngExt as _, seq::IteratorRandom as _};
 use tokio_rusqlite::rusqlite::{self, Connection, OptionalExtension as _};
 
-use super::vfs::Drive;
+use super::{segments::place_in, vfs::Drive};
 
 /// Flips a bit in a random non-zero byte. Zero bytes are skipped because they are usually a page's free space.
 pub(crate) fn flip_used_bit(drive: &Drive, rng: &mut impl Rng) {
@@ -43,7 +43,16 @@ fn first_byte_of_finished(conn: &Connection) -> rusqlite::Result<u32> {
 
 /// Flips a bit in a job, through the connection of a running node. The bit is in the payload if that is stored
 /// separately, and otherwise in the job's record. Returns whether the job was found.
-pub(super) fn flip_job(conn: &Connection, job: i64) -> rusqlite::Result<bool> {
+///
+/// The log stays intact. If it may share the payload's segment, the bit is in the reference to that segment.
+pub(super) fn flip_job(drive: &Drive, log: &Connection, conn: &Connection, job: i64) -> rusqlite::Result<bool> {
+    let oldest_of_log = log.query_row("select oldest from segment_cursor", [], |row| row.get::<_, u32>(0)).unwrap_or(0);
+    let row = conn.query_row("select bytes from payloads where id = ?", [job], |row| row.get::<_, Vec<u8>>(0));
+    if let Some((segment, offset, length)) = row.optional()?.and_then(|row| place_in(&row))
+        && segment < oldest_of_log.into()
+    {
+        return Ok(drive.flip(&segments::name(segment), (offset + length - 1) as usize, 0));
+    }
     for (table, column) in [("payloads", "bytes"), ("live", "record"), ("finished", "record")] {
         if flip_last_bit(conn, table, column, job)? {
             return Ok(true);

@@ -6,9 +6,14 @@
 pub(crate) mod bad_blocks;
 pub(crate) mod corruption;
 pub(crate) mod machine_snapshot;
+pub(crate) mod segments;
 pub mod vfs;
 
-use std::{collections::BTreeMap, ops::ControlFlow};
+use std::{
+    cell::Cell,
+    collections::BTreeMap,
+    ops::{ControlFlow, RangeInclusive},
+};
 
 use raftdeck_jobs::{Job, JobId, Jobs};
 use raftdeck_raft::{GroupId, Index, LogStart, Membership, NodeId, Restart, StorageId, Term, Write, WriteSeq};
@@ -20,8 +25,9 @@ use raftdeck_replica::{
         Tail,
         jobs::search,
         rescue::restore,
+        segments::Segments,
         snapshot::backup::{self, BackupError},
-        tasks::{Done, GroupDisk, LogDone, LogTask, StateTask, Task},
+        tasks::{Done, FileTask, GroupDisk, LogDone, LogTask, StateTask, Task},
     },
 };
 use raftdeck_shared::query::Query;
@@ -29,7 +35,10 @@ use raftdeck_types::LogTime;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use tokio_rusqlite::rusqlite::{self, Connection, params_from_iter, types::Value};
 
-use self::vfs::{Drive, Image, Survivors};
+use self::{
+    segments::SegmentChecks,
+    vfs::{Drive, Image, Survivors},
+};
 
 /// Maximum number of file operations that a write of a few entries takes.
 const OPERATIONS_MAX: u64 = 24;
@@ -45,6 +54,7 @@ pub(crate) struct Started {
     pub(crate) machine: Machine,
     /// Whether the node is new and has yet to join a group.
     pub(crate) joins: bool,
+    pub(crate) segments: Segments,
 }
 
 #[derive(Debug)]
@@ -64,6 +74,9 @@ pub(crate) struct Disk {
     old_copy: Image,
     /// The size of the largest transaction on the state database, in bytes.
     pub(crate) largest_state_write: usize,
+    /// Whether the simulator has ever damaged the files.
+    is_corrupted: Cell<bool>,
+    segment_checks: SegmentChecks,
 }
 
 /// The terms of the entries on a disk.
@@ -83,7 +96,8 @@ struct OpenStorage {
 }
 
 impl Disk {
-    pub(crate) fn new(node: NodeId, seed: u64) -> Disk {
+    /// See [`crate::Options::segment_bytes`].
+    pub(crate) fn new(node: NodeId, seed: u64, segment_bytes: Option<RangeInclusive<u64>>) -> Disk {
         let identity = Identity { cluster_id: "sim".into(), node };
         let mut rng = StdRng::seed_from_u64(seed ^ node.0.rotate_right(16));
         let drive = Drive::new(rng.random());
@@ -97,6 +111,8 @@ impl Disk {
             replaced: BTreeMap::new(),
             old_copy: Image::new(),
             largest_state_write: 0,
+            is_corrupted: Cell::new(false),
+            segment_checks: SegmentChecks::new(seed ^ node.0, segment_bytes),
         }
     }
 
@@ -119,6 +135,9 @@ impl Disk {
             && self.drive.last_generation().ok() != generation.ok();
         self.old_copy = if is_recognizable { copy } else { Image::new() };
         let found = opened.found;
+        let segments = opened.state_store.segments.clone();
+        segments.set_limits(self.segment_checks.limits);
+        self.segment_checks.hard = None;
         let start = (found.start.index, found.start.term);
         self.log_terms = LogTerms { start, terms: found.entries.iter().map(|e| e.term).collect() };
         self.open = Some(OpenStorage {
@@ -130,7 +149,7 @@ impl Disk {
         let storage = storage_id(&found.storage_id).expect("the storage wrote a valid id");
         let applied = Index(opened.machine.applied());
         let restart = Restart { hard: found.hard, start: found.start, entries: found.entries, applied };
-        Ok(Started { storage, restart, machine: opened.machine, joins: found.joins })
+        Ok(Started { storage, restart, machine: opened.machine, joins: found.joins, segments })
     }
 
     /// Replaces the data directory with a copy from before the last start, or empties it if there is no copy.
@@ -152,6 +171,7 @@ impl Disk {
         let seq = open.log.append(&mut open.log_conn, writes)?;
         for write in writes {
             self.log_terms.apply_write(write);
+            self.segment_checks.hard = Some(write.hard);
         }
         Ok(seq)
     }
@@ -225,11 +245,15 @@ impl Disk {
 
     /// See [`corruption::flip_job`].
     pub(crate) fn flip_job(&self, job: JobId) -> bool {
-        self.open.as_ref().is_some_and(|open| corruption::flip_job(&open.state_conn, job.0.cast_signed()) == Ok(true))
+        self.is_corrupted.set(true);
+        self.open.as_ref().is_some_and(|open| {
+            corruption::flip_job(&self.drive, &open.log_conn, &open.state_conn, job.0.cast_signed()) == Ok(true)
+        })
     }
 
     /// Corrupts the checksum of a log entry.
     pub(crate) fn corrupt_entry(&self, index: Index) {
+        self.is_corrupted.set(true);
         let open = self.open.as_ref().expect("the node is up");
         // The low 48 bits of a row's key are the log index.
         let sql = "update entries set crc = crc + 1 where key % (1 << 48) = ?";
@@ -257,6 +281,9 @@ impl Disk {
         if operations > 0 && self.rng.random_bool(0.1) {
             self.drive.kill_after(self.rng.random_range(0..operations));
         }
+        if matches!(task, Task::File(FileTask::RemoveSegments)) {
+            self.note_segments();
+        }
         let open = self.open.as_mut().expect("the node is up");
         // Each group has a drive of its own here, so its files have no prefix.
         let files = GroupFiles { files: &self.drive as &dyn Files, group: GroupId::FIRST };
@@ -266,8 +293,13 @@ impl Disk {
             Task::Log(LogTask::Read(indexes)) => {
                 Done::Log(LogDone::Read(open.log.read(&open.log_conn, GroupId::FIRST, &indexes)))
             }
+            Task::Log(LogTask::MoveEntries) => {
+                open.log.move_entries(&mut open.log_conn, GroupId::FIRST)?;
+                Done::Log(LogDone::Moved)
+            }
             Task::Log(LogTask::Delete) => {
                 self.log_terms_before_damage = std::mem::take(&mut self.log_terms);
+                self.segment_checks.hard = None;
                 Done::Log(LogDone::Deleted(open.log.delete_group(&mut open.log_conn, GroupId::FIRST)?))
             }
             Task::State(task) => {
@@ -323,7 +355,8 @@ impl Disk {
     }
 
     /// Remembers the current log, before the simulator damages the disk.
-    pub(crate) fn note_damage(&mut self) {
+    pub(crate) fn note_damage(&mut self, by_corruption: bool) {
+        self.is_corrupted.set(by_corruption || self.is_corrupted.get());
         self.log_terms_before_damage = self.log_terms.clone();
     }
 

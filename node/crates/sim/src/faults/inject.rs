@@ -4,7 +4,10 @@
 use std::ops::Range;
 
 use raftdeck_raft::NodeId;
-use raftdeck_replica::{group::Change, storage::STATE};
+use raftdeck_replica::{
+    group::Change,
+    storage::{STATE, segments::DIRECTORY},
+};
 use raftdeck_scenario::messages::{Forgery, Traffic};
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::IteratorRandom as _};
 
@@ -12,7 +15,7 @@ use super::plan::{Kind, Plan};
 use crate::{
     cluster::{Cluster, Control},
     disk::{
-        corruption,
+        corruption, segments,
         vfs::{Drive, Operation},
     },
     violation::Violation,
@@ -162,14 +165,19 @@ fn with_drive(cluster: &Cluster, node: NodeId, work: impl FnOnce(&Drive)) {
 /// Crashes a node and damages its disk. The node finds the damage when it starts, or when it reads the affected part.
 fn damage(cluster: &mut Cluster, kind: Kind, node: NodeId, rng: &mut StdRng) {
     let Some(drive) = cluster.damage(node, matches!(kind, Kind::CorruptDisk | Kind::CutFile)) else { return };
-    let files: Vec<(String, usize)> =
+    let mut files: Vec<(String, usize)> =
         drive.save().into_iter().map(|(name, bytes)| (name, bytes.len())).filter(|(_, len)| *len > 0).collect();
+    // There may be hundreds of segments, and the other files must get their share of the damage.
+    if files.iter().any(|(name, _)| name.starts_with(DIRECTORY)) && rng.random_bool(0.6) {
+        files.retain(|(name, _)| !name.starts_with(DIRECTORY));
+    }
     let Some((name, len)) = files.into_iter().choose(rng) else { return };
     match kind {
         Kind::CorruptDisk if name == STATE => corruption::flip_used_bit(drive, rng),
         Kind::CorruptDisk => {
             drive.flip(&name, rng.random_range(0..len), rng.random_range(0..8));
         }
+        Kind::CutFile if name.starts_with(DIRECTORY) && rng.random_bool(0.5) => segments::lose(drive, &name, rng),
         Kind::CutFile => drive.shorten(&name, rng.random_range(0..len)),
         Kind::WipeDisk => drive.wipe(),
         _ => drive.lose(),

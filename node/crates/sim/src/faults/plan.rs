@@ -184,6 +184,8 @@ pub(crate) struct Plan {
     pub(crate) resets: f64,
     /// The fraction of faults that also send a forged message to a node.
     pub(crate) forgeries: f64,
+    /// Whether the nodes write even small batches to segments.
+    pub(crate) has_small_segments: bool,
 }
 
 impl Plan {
@@ -228,6 +230,7 @@ impl Plan {
             corrupt_snapshots: Plan::draw_corruption(&mut StdRng::seed_from_u64(seed ^ CORRUPTION_STREAM)),
             resets: if StdRng::seed_from_u64(seed ^ RESET_STREAM).random_bool(0.5) { 0.5 } else { 0.0 },
             forgeries: if StdRng::seed_from_u64(seed ^ FORGERY_STREAM).random_bool(0.5) { 0.5 } else { 0.0 },
+            has_small_segments: seed % 3 != 2,
         }
     }
 
@@ -256,6 +259,7 @@ impl Plan {
                 ..Pacing::DEFAULT
             },
             is_state_instant: false,
+            segment_bytes: self.has_small_segments.then_some(500..=8_000),
             ..Options::fault_free(nodes, seed)
         }
     }

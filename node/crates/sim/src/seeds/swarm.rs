@@ -154,6 +154,7 @@ impl SeedRun<'_> {
         self.counts.operations = self.cluster.committed_operations();
         self.counts.faults.extend(self.cluster.message_faults());
         self.counts.reached.extend(self.watchers.iter().flat_map(|watchers| &watchers.reached));
+        self.cluster.count_segment_situations(&mut self.counts.reached);
         self.counts.reached.insert("snapshot-lost", self.cluster.snapshots_lost());
         self.counts.reached.insert("time-went-back", self.cluster.rewinds());
         self.counts.reached.insert("caller-left", self.cluster.requests_dropped());
@@ -434,6 +435,7 @@ impl SeedRun<'_> {
         self.check_delayed_job()?;
         self.cluster.check_time_is_right()?;
         self.cluster.all_answered()?;
+        self.cluster.check_settled_segments()?;
         self.cluster.check_nothing_lost()
     }
 

@@ -1,4 +1,5 @@
-//! Counts what one job costs a node, from its submit until both databases have it. The figures are independent of the
+//! Counts what one job costs a node, from its submit until both databases have it. The node is the only voter, so its
+//! state has its own copy of a payload. The figures are independent of the
 //! machine. Run with `--nocapture` to see them.
 //!
 //! The allocations are those of Rust code, the simulated disk included. SQLite's own are not counted.
@@ -38,8 +39,8 @@ struct Cost {
 const BUDGETS: [(usize, usize, Cost); 4] = [
     (200, 2_048, Cost { pages: 1.0, flushes: 0.42, allocations: 36.0 }),
     (2 << 10, 1_024, Cost { pages: 3.2, flushes: 0.43, allocations: 47.0 }),
-    (16 << 10, 512, Cost { pages: 18.5, flushes: 0.56, allocations: 49.0 }),
-    (256 << 10, 32, Cost { pages: 270.0, flushes: 1.3, allocations: 60.0 }),
+    (16 << 10, 512, Cost { pages: 14.5, flushes: 0.52, allocations: 49.0 }),
+    (256 << 10, 32, Cost { pages: 205.0, flushes: 1.0, allocations: 60.0 }),
 ];
 
 fn random_payloads(sizes: impl IntoIterator<Item = usize>) -> Vec<Bytes> {
@@ -120,6 +121,7 @@ fn cost_of(payload_bytes: usize, jobs: usize) -> Cost {
             _ => {}
         }
     }
+    cost.pages += host.opened.log_store.segments().usage().bytes as f64 / 4096.0 * share;
     cost
 }
 

@@ -109,6 +109,8 @@ fn assert_last_call_is_atomic(calls: &[Call]) {
     let (earlier, last) = calls.split_at(calls.len() - 1);
     let base = Drive::new(1);
     assert_eq!(run(&mut open_with_small_caches(&base), earlier).0, earlier.len());
+    base.kill();
+    let _restarted = open_with_small_caches(&base); // A start closes the open segment.
     let none = rows_after_exit(&base);
 
     let healthy = base.fork();

@@ -91,6 +91,7 @@ impl<'a> EnduranceRun<'a> {
             is_state_instant: false,
             budget_bytes: BUDGET_BYTES * groups as u64,
             free_bytes_min: FREE_BYTES_MIN,
+            segment_bytes: outcome.seed.is_multiple_of(8).then_some(30_000..=300_000),
             ..Options::fault_free(count, rng.random())
         });
         let clients = (0..groups).map(|at| (at > 0 || groups == 1).then(|| Client::new(rng.random()))).collect();

@@ -7,13 +7,13 @@
 //! - a disk that is too small never crashes a process.
 
 use raftdeck_raft::{Index, NodeId};
-use raftdeck_replica::storage::Files as _;
+use raftdeck_replica::storage::{Files as _, STATE};
 use rand::{RngExt as _, seq::IteratorRandom as _};
 
 use super::{DISK_BYTES, EnduranceRun, FREE_BYTES_MIN, client::Client};
 use crate::{
     cluster::{Cluster, network::NetworkConditions},
-    disk::{corruption, vfs::Drive},
+    disk::{corruption, segments, vfs::Drive},
     violation::Violation,
 };
 
@@ -63,6 +63,7 @@ impl EnduranceRun<'_> {
         self.log_line(&format!("{name} {node}"));
         inject_fault(self, node)?;
         self.wait_until_caught_up(LIGHT_JOB_BYTES)?;
+        self.load_for(LOAD_EVERY_MS)?; // Segments are removed after the write that has freed them.
         self.check_disk_use()?;
         // Restore the full capacity. The next phase breaks other nodes, and this one may be needed for a majority.
         self.set_disk(node, DISK_BYTES * self.nodes.groups.len());
@@ -279,7 +280,8 @@ impl EnduranceRun<'_> {
         for node in self.nodes.first().ids() {
             for drive in self.nodes.drives(node) {
                 // Files that were set aside stay until an operator deletes them, or a snapshot needs their space.
-                let files = drive.save().into_iter().filter(|(name, _)| !is_set_aside(name));
+                let pinned = segments::pinned(drive);
+                let files = drive.save().into_iter().filter(|(name, _)| !is_set_aside(name) && !pinned.contains(name));
                 let found = files.map(|(_, bytes)| bytes.len()).sum();
                 let limit = state_bytes(drive) * 3 / 2 + LOG_BYTES;
                 if found > limit {
@@ -295,8 +297,9 @@ fn is_set_aside(file_name: &str) -> bool {
     file_name.contains(".damaged")
 }
 
+/// Returns the size of a state database, with the payloads that it refers to.
 fn state_bytes(drive: &Drive) -> usize {
-    drive.save().get(raftdeck_replica::storage::STATE).map_or(0, Vec::len)
+    drive.file_bytes(STATE).unwrap_or(0) + segments::referred_by(drive, STATE).values().sum::<u64>() as usize
 }
 
 /// Whether every replica is in touch with its group, is able to lead, and has applied its group's index in `commits`.
