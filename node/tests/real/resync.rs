@@ -82,26 +82,27 @@ async fn heal(cluster: &Cluster, node: usize) {
 }
 
 /// Stops a follower until it needs a snapshot, and cuts its link when it has received less than half of it. Returns the
-/// metadata of the incomplete file.
-async fn half_a_snapshot(cluster: &mut Cluster, leader: usize, follower: usize) -> fs::Metadata {
-    let incoming = cluster.data(follower).join("incoming.db");
-    let size = || fs::metadata(&incoming).map_or(0, |m| m.len());
-    let sent = cluster.data(leader).join("state.db");
+/// inode of the incomplete database.
+async fn half_a_snapshot(cluster: &mut Cluster, leader: usize, follower: usize) -> u64 {
+    let incoming = ["incoming.db", "incoming.payloads"].map(|name| cluster.data(follower).join(name));
+    let size = || incoming.iter().map(|path| fs::metadata(path).map_or(0, |m| m.len())).sum::<u64>();
+    let mut sent_bytes = 0;
     // The transfer may end before the cut. The next attempt has more data to send.
     loop {
         let seen = until(cluster, follower, "up", |s| s.applied > 0 && s.leader != 0).await.last;
         cluster.kill(follower);
         submit(cluster, 40, LARGE).await;
+        sent_bytes += 40 * LARGE as u64;
         until(cluster, leader, "compacted beyond the log of the follower", |s| s.first > seen + 1).await;
         cluster.spawn(follower);
         let is_installed = || cluster.log_of(follower).contains("installed a snapshot as of");
         wait_for("2 MiB of a snapshot", TIMEOUT, async || wanted(size(), |bytes| *bytes >= 2 << 20 || is_installed()))
             .await;
         cut(cluster, leader, follower).await;
-        if let Ok(half) = fs::metadata(&incoming)
-            && half.len() < fs::metadata(&sent).unwrap().len() / 2
+        if let Ok(half) = fs::metadata(&incoming[0])
+            && size() < sent_bytes / 2
         {
-            return half;
+            return half.ino();
         }
         heal(cluster, leader).await;
         equal(cluster, leader, follower).await;
@@ -116,9 +117,7 @@ async fn a_follower_receives_a_snapshot_over_a_link_that_breaks() {
     let mut cluster = start(4).await;
     let leader = leader_of(&cluster).await;
     let follower = (leader + 1) % 3;
-    let half = half_a_snapshot(&mut cluster, leader, follower).await;
-    let (inode, stored) = (half.ino(), half.len());
-    assert!(stored >= 2 << 20);
+    let inode = half_a_snapshot(&mut cluster, leader, follower).await;
     let term = cluster.status(leader).await.unwrap().term;
     cluster.kill(follower);
     cluster.spawn(follower);
@@ -209,9 +208,11 @@ async fn a_snapshot_that_becomes_corrupt_is_taken_again() {
     let term = cluster.status(leader).await.unwrap().term;
     let lines = |node: usize, what: &str| cluster.log_of(node).lines().filter(|l| l.contains(what)).count();
     let made = lines(leader, "made a snapshot as of");
-    // Flip a bit in the last chunk.
-    let file = fs::OpenOptions::new().read(true).write(true).open(cluster.data(leader).join("state.db")).unwrap();
-    let (last, mut byte) = (file.metadata().unwrap().len() - 1, [0]);
+    // Flip a bit in one of the last payloads.
+    let segments = fs::read_dir(cluster.data(leader).join("payloads")).unwrap().map(|file| file.unwrap().path());
+    let segment = segments.filter(|path| fs::metadata(path).unwrap().len() > 20 * LARGE as u64).max().unwrap();
+    let file = fs::OpenOptions::new().read(true).write(true).open(segment).unwrap();
+    let (last, mut byte) = (file.metadata().unwrap().len() - 3 * LARGE as u64 / 2, [0]);
     file.read_exact_at(&mut byte, last).unwrap();
     file.write_all_at(&[byte[0] ^ 1], last).unwrap();
     heal(&cluster, leader).await;

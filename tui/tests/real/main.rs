@@ -62,6 +62,7 @@ mod routing;
 mod schedules;
 mod secrets;
 mod security;
+mod segments;
 mod selections;
 mod shares;
 mod stage;
