@@ -142,10 +142,10 @@ impl Disk {
         }
         let is_sound = !self.is_corrupted.get();
         match done {
-            Done::Log(LogDone::Appended(_) | LogDone::Moved) if is_sound && is_settled => {
-                if self.segment_checks.draws_power_cut(POWER_CUTS_PER_APPEND) {
-                    self.check_power_cut()?;
-                }
+            Done::Log(LogDone::Appended(_) | LogDone::Moved)
+                if is_sound && is_settled && self.segment_checks.draws_power_cut(POWER_CUTS_PER_APPEND) =>
+            {
+                self.check_power_cut()?;
             }
             Done::File(FileDone::SegmentsRemoved) if self.segments_on_disk() != self.segment_checks.before => {
                 self.segment_checks.reach("segment-removed");
