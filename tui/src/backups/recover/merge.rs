@@ -57,6 +57,7 @@ pub(super) fn run(
     let mut lines = Vec::from_iter(outcomes.iter().map(line));
     if outcomes.is_empty() {
         lines.push(format!("{name} has the state of every group; there is nothing to merge"));
+        lines.push("if the nodes elect no leader, repeat this for a node that has lost its state".to_owned());
     } else if outcomes.iter().any(is_installed) {
         lines.push(format!("start {name} and the other nodes; if they elect no leader, repeat this for another node"));
     }
