@@ -101,3 +101,13 @@ async fn a_deleted_segment_and_a_flipped_bit_are_repaired_from_the_peers() {
     cluster.run("kill n3");
     assert_payloads(&cluster, 1..=12).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_becomes_the_only_voter_copies_its_payloads() {
+    let cluster = with_jobs(50).await;
+    let full = segments(&cluster, 0).remove(0);
+    cluster.run("remove n3 --yes");
+    cluster.run("remove n2 --yes");
+    wait_for("the end of the first segment", TIMEOUT, async || wanted(full.exists(), |exists| !exists)).await;
+    assert_payloads(&cluster, 1..=50).await;
+}

@@ -47,7 +47,7 @@ pub fn has_moved_away(replica: &Replica, table: &Table) -> bool {
     let is_abandoned = raft.log().last().0 > Index(0) && !raft.has_recent_contact() && replica.unanswered() == 0;
     // After a recovery and a restart, the table may not list the only voter yet, and that voter has the only copy. A
     // damaged replica is different: it may just have lost the entries of its move.
-    if is_only_voter(replica) && replica.condition().has_whole_log() {
+    if replica.is_only_voter() && replica.condition().has_whole_log() {
         return false;
     }
     // Ignore a copy of the table that is older than the row that placed the replica here.
@@ -57,12 +57,7 @@ pub fn has_moved_away(replica: &Replica, table: &Table) -> bool {
 /// Returns whether a replica that has moved away may hold the only copy of some entries. If so, we set its data aside.
 #[must_use]
 pub fn may_be_only_copy(replica: &Replica) -> bool {
-    replica.condition().predates_recovery() || is_only_voter(replica)
-}
-
-/// Returns whether this replica forms a majority on its own.
-fn is_only_voter(replica: &Replica) -> bool {
-    replica.raft().membership().majority_of(|node| node == replica.raft().id())
+    replica.condition().predates_recovery() || replica.is_only_voter()
 }
 
 /// Whether the group may still count on the vote of this replica, because a recovered table has lost some of its moves.

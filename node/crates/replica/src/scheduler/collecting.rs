@@ -31,6 +31,7 @@ impl Collecting {
             return;
         }
         let segments = &cx.settings.segments;
+        segments.set_only_voter(cx.replica.is_only_voter());
         let was_removal_due = self.wanted.removal;
         self.wanted = segments.wanted(cx.disk.is_low());
         self.wanted.removal |= was_removal_due;
@@ -46,7 +47,7 @@ impl Collecting {
         }
         if self.wanted.moves_payloads && cx.condition().needs_new_database() {
             self.wanted.moves_payloads = false;
-            segments.victim().into_iter().for_each(|victim| segments.skip(victim));
+            segments.next_to_leave().into_iter().for_each(|segment| segments.skip(segment));
         }
     }
 

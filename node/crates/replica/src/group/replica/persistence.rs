@@ -42,8 +42,17 @@ impl Replica {
     /// The only voter gets none. No peer could repair its payloads, so its state and its log have a copy each.
     pub fn take_sources(&mut self) -> Vec<Source> {
         let sources = std::mem::take(&mut self.sources);
-        let has_peers = self.raft.membership().voters.len() > 1;
-        if has_peers && self.machine.format().has(Feature::PayloadsInSegments) { sources } else { Vec::new() }
+        if !self.is_only_voter() && self.machine.format().has(Feature::PayloadsInSegments) {
+            sources
+        } else {
+            Vec::new()
+        }
+    }
+
+    /// Returns whether this replica forms a majority on its own.
+    #[must_use]
+    pub fn is_only_voter(&self) -> bool {
+        self.raft.membership().majority_of(|node| node == self.raft.id())
     }
 
     /// Records that these changes are in the state database.

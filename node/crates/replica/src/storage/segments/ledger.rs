@@ -4,7 +4,7 @@
 //! adds a reference, and ends after the flush that removes the last one. A segment without claims is removed.
 //!
 //! A few long-lived jobs can keep many segments. If too much is garbage, the emptiest segment becomes the *victim*: each
-//! group moves what it still needs from there into its rows.
+//! group moves what it still needs from there into its rows. A group's only voter moves its payloads out of all segments.
 //!
 //! The ledger is only in memory. A start builds it from the databases.
 
@@ -46,10 +46,11 @@ impl Default for Limits {
 pub struct Wanted {
     /// There are segments that nobody needs.
     pub removal: bool,
-    /// Whether the group must move its log entries, or its payloads, out of the victim.
+    /// The group must move its log entries out of the victim.
     pub moves_entries: bool,
+    /// The group must move its payloads out of a segment.
     pub moves_payloads: bool,
-    /// What all groups together must move.
+    /// What all groups together have in the fuller of these segments.
     pub moved_bytes: u64,
     /// Something waits for a second try: see [`Segments::retry`].
     pub has_obstacles: bool,
@@ -105,7 +106,9 @@ struct Claims {
     payloads: BTreeMap<u64, u64>,
     /// Whether a snapshot or a backup reads the state as it was.
     is_frozen: bool,
-    /// The victims that this group could not leave.
+    /// No peer could repair the payloads, so the state must not share them with the log.
+    is_only_voter: bool,
+    /// The segments that this group could not leave.
     skipped: BTreeSet<u64>,
 }
 
@@ -138,6 +141,16 @@ impl Ledger {
             claims.skipped.contains(&number) || (claims.is_frozen && claims.payloads.contains_key(&number))
         };
         (self.open != Some(number) || self.is_disk_low) && !self.is_pinned(number) && !self.groups.iter().any(is_held)
+    }
+
+    /// Returns the segment from which a group moves its payloads next.
+    fn next_to_leave(&self, group: GroupId) -> Option<u64> {
+        let claims = &self.groups[group.position()];
+        let victim = self.victim.filter(|victim| claims.payloads.contains_key(victim));
+        if victim.is_some() || !claims.is_only_voter || claims.is_frozen || self.is_disk_low {
+            return victim;
+        }
+        claims.payloads.keys().copied().find(|segment| !claims.skipped.contains(segment))
     }
 
     /// Looks for unused segments, and chooses the victim.
@@ -349,25 +362,37 @@ impl Segments {
         }
         let claims = &ledger.groups[self.group.position()];
         let has_obstacles = !claims.skipped.is_empty() || !ledger.pinned.is_empty();
-        let idle = Wanted { removal: ledger.has_unused, has_obstacles, ..Wanted::default() };
-        let Some(victim) = ledger.victim else { return idle };
         // A group's entries are in the order of their segments.
-        let mut segments = claims.entries.values().map(|place| place.segment);
+        let mut logged = claims.entries.values().map(|place| place.segment);
+        let has_entries_in = |victim: u64| logged.find(|segment| *segment >= victim) == Some(victim);
+        let left = ledger.next_to_leave(self.group);
+        let sources = ledger.victim.iter().chain(&left);
         Wanted {
-            moves_entries: ledger.open == Some(victim) || segments.find(|segment| *segment >= victim) == Some(victim),
-            moves_payloads: claims.payloads.contains_key(&victim),
-            moved_bytes: ledger.segments[&victim].claimed_bytes,
-            ..idle
+            removal: ledger.has_unused,
+            moves_entries: ledger.victim.is_some_and(has_entries_in)
+                || ledger.open.is_some() && ledger.open == ledger.victim,
+            moves_payloads: left.is_some(),
+            moved_bytes: sources.map(|segment| ledger.segments[segment].claimed_bytes).max().unwrap_or(0),
+            has_obstacles,
         }
+    }
+
+    pub(crate) fn set_only_voter(&self, is_only_voter: bool) {
+        self.ledger().groups[self.group.position()].is_only_voter = is_only_voter;
+    }
+
+    /// Returns the segment from which this group moves its payloads next.
+    pub(crate) fn next_to_leave(&self) -> Option<u64> {
+        self.ledger().next_to_leave(self.group)
     }
 
     pub(crate) fn victim(&self) -> Option<u64> {
         self.ledger().victim
     }
 
-    /// Lets another segment be the victim, because this group cannot leave this one now.
-    pub(crate) fn skip(&self, victim: u64) {
-        self.change(|ledger| ledger.groups[self.group.position()].skipped.insert(victim));
+    /// Lets another segment go next, because this group cannot leave this one now.
+    pub(crate) fn skip(&self, segment: u64) {
+        self.change(|ledger| ledger.groups[self.group.position()].skipped.insert(segment));
     }
 
     /// Undoes this group's calls of [`Segments::skip`].
@@ -446,6 +471,17 @@ mod tests {
         assert_eq!(segments.victim(), Some(1));
         segments.retry();
         assert_eq!(segments.victim(), Some(2));
+    }
+
+    #[test]
+    fn the_only_voter_leaves_every_segment_that_it_can_unless_the_disk_is_low() {
+        let segments = claimed(&[100, 100]);
+        assert_eq!(segments.next_to_leave(), None);
+        segments.set_only_voter(true);
+        assert_eq!(segments.wanted(true), Wanted::default());
+        assert_eq!(segments.wanted(false), Wanted { moves_payloads: true, moved_bytes: 100, ..Wanted::default() });
+        segments.skip(1);
+        assert_eq!(segments.next_to_leave(), Some(2));
     }
 
     #[test]

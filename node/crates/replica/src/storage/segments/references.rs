@@ -333,18 +333,18 @@ pub(super) fn resolve_backwards(
     tx.execute_batch("drop table if exists segment_uses").map_err(error)
 }
 
-/// Moves the next payloads from the victim into their rows. Returns the records that cannot be read: they stay as they
+/// Moves the next payloads from a segment into their rows. Returns the records that cannot be read: they stay as they
 /// are, because the error may pass, and otherwise a repair replaces them.
 pub(crate) fn move_out(conn: &Connection, segments: &Segments) -> Result<Vec<Record>, StorageError> {
     let error = StorageError::sqlite(STATE);
     let mut corrupt = Vec::new();
-    let Some(victim) = segments.victim() else { return Ok(corrupt) };
+    let Some(segment) = segments.next_to_leave() else { return Ok(corrupt) };
     let tx = Transaction::begin(conn).map_err(&error)?;
-    let used = if tx.has_table(USES).map_err(&error)? { Use::read(&tx, victim).map_err(&error)? } else { None };
+    let used = if tx.has_table(USES).map_err(&error)? { Use::read(&tx, segment).map_err(&error)? } else { None };
     let Some(used) = used else {
         // If we claim it all the same, the table is corrupt, and the task would be repeated without a pause.
-        if segments.payloads().contains_key(&victim) {
-            segments.skip(victim);
+        if segments.payloads().contains_key(&segment) {
+            segments.skip(segment);
         }
         return Ok(corrupt);
     };
@@ -362,7 +362,7 @@ pub(crate) fn move_out(conn: &Connection, segments: &Segments) -> Result<Vec<Rec
     }
     used.recount(&tx).and_then(|()| tx.commit()).map_err(&error)?;
     if !corrupt.is_empty() {
-        segments.skip(victim);
+        segments.skip(segment);
     }
     Ok(corrupt)
 }
