@@ -94,7 +94,8 @@ async fn a_deleted_segment_and_a_flipped_bit_are_repaired_from_the_peers() {
     cluster.up();
     for (place, jobs) in [(0, 12), (1, 1)] {
         wait_for("the repairs", TIMEOUT, async || {
-            wanted(cluster.log_of(place).matches("repaired job").count(), |repaired| *repaired == jobs)
+            let log = fs::read_to_string(cluster.data(place).join("node.log"))?;
+            wanted(log.matches("repaired job").count(), |repaired| *repaired == jobs)
         })
         .await;
     }
