@@ -14,6 +14,7 @@ use raftdeck_admin::{
     command::{ANYBODY, Context, Execute, Impact, Outcome, Roles, Runs, roles},
     connect::{InGroup, Target},
     failure::Failure,
+    list::{Columns, Row, column, table},
 };
 use raftdeck_console::{
     self,
@@ -171,18 +172,32 @@ struct Binding<'a> {
     place: &'a str,
 }
 
+impl Binding<'_> {
+    fn row(&self) -> Row {
+        Row::new(&self.name)
+            .field("key", self.keys.join(" "))
+            .field("name", self.name)
+            .field("where", if self.place.is_empty() { "everywhere" } else { self.place })
+            .field("does", self.does)
+    }
+}
+
+const BINDING_COLUMNS: Columns = &[column("key", 0), column("name", 0), column("where", 0), column("does", 0)];
+
 impl Execute for WithConsole<Bindings> {
     const ROLES: Roles = ANYBODY;
     const IMPACT: Impact = Impact::ReadOnly;
 
     async fn run(&self, _: &Context) -> Result<Outcome, Failure> {
-        let (page, rows) = raftdeck_console::keys(&self.console_args).map_err(|mistakes| mistakes.join("; "))?;
+        let rows = raftdeck_console::keys(&self.console_args).map_err(|mistakes| mistakes.join("; "))?;
         let keys = rows.iter().map(|[keys, name, does, place]| Binding {
             keys: keys.split_whitespace().collect(),
             name,
             does,
             place,
         });
-        Ok(Outcome::new(&BindingsReport { keys: keys.collect() }, page.trim_end().to_owned()))
+        let report = BindingsReport { keys: keys.collect() };
+        let text = table(BINDING_COLUMNS, None, &Vec::from_iter(report.keys.iter().map(Binding::row)));
+        Ok(Outcome::new(&report, text))
     }
 }

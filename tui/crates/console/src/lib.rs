@@ -159,15 +159,11 @@ pub async fn record(target: &Target, file: &Path, until: impl Future<Output = ()
     Ok((writer.written, model.live.nodes.len()))
 }
 
-/// Returns the key bindings, with the config file's overrides applied, as a Markdown page and as table rows. If the
-/// config file has errors, returns those instead.
-pub fn keys(console_args: &ConsoleArgs) -> Result<(String, Vec<[String; 4]>), Vec<String>> {
+/// Returns the key bindings as table rows, with the config file's overrides applied. If the config file has errors,
+/// returns those instead.
+pub fn keys(console_args: &ConsoleArgs) -> Result<Vec<[String; 4]>, Vec<String>> {
     let config = config::read(console_args.config.as_deref());
-    if config.errors.is_empty() {
-        Ok((config.keys.page(&console_args.verbs), config.keys.table(&console_args.verbs)))
-    } else {
-        Err(config.errors)
-    }
+    if config.errors.is_empty() { Ok(config.keys.table(&console_args.verbs)) } else { Err(config.errors) }
 }
 
 /// Fails unless the console can use the terminal. The error suggests the command `instead`.

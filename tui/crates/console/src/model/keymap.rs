@@ -222,15 +222,6 @@ impl Keymap {
         };
         self.rows.iter().map(row).collect()
     }
-
-    /// Returns the table of bindings as Markdown, for the docs.
-    pub(crate) fn page(&self, verbs: &Verbs) -> String {
-        let rows = self.table(verbs).into_iter().map(|[keys, name, help, when]| {
-            let keys = if keys.is_empty() { keys } else { format!("`{}`", keys.replace('|', "\\|")) };
-            format!("| {keys} | {name} | {help} | {when} |\n")
-        });
-        format!("| key | name | does | where |\n|---|---|---|---|\n{}", rows.collect::<String>())
-    }
 }
 
 /// Maps the title of a section or a tab to the name of the action that opens it.
