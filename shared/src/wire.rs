@@ -42,6 +42,12 @@ impl Job {
             None => Ok(&self.result),
         }
     }
+
+    /// Returns `max_attempts`, plus the attempts that the job has begun after a `retry` gave it one more.
+    #[doc(hidden)]
+    pub fn attempts_granted(&self) -> u32 {
+        self.max_attempts.max(self.attempt)
+    }
 }
 
 impl Ack {

@@ -113,6 +113,7 @@ class _Readable:
         job = self._job
         parts = [f"job {job.id} {self.state}"]
         if isinstance(job, wire.Job):
-            parts += [f"handler {job.handler}", f"queue {job.queue}", f"attempt {job.attempt} of {job.max_attempts}"]
+            granted = max(job.max_attempts, job.attempt)  # `retry` grants an attempt beyond the maximum.
+            parts += [f"handler {job.handler}", f"queue {job.queue}", f"attempt {job.attempt} of {granted}"]
             parts += job.error.splitlines()[:1]
         return f"<{', '.join(parts)}>"

@@ -168,7 +168,7 @@ pub fn row(job: &Job, now_ms: u64) -> Row {
         .toned("queue", &*job.queue, rest)
         .toned("handler", &*job.handler, rest)
         .toned("prio", job.priority, rest)
-        .toned("attempt", format!("{}/{}", job.attempt, job.max_attempts), rest)
+        .toned("attempt", format!("{}/{}", job.attempt, job.attempts_granted()), rest)
         .toned("age", Value::Age(job.submitted_at_ms), rest)
         .toned("submitted", Value::Time(job.submitted_at_ms), Tone::Dim)
         .toned("due", job_due_ms(job).map(Value::Age), rest)

@@ -132,11 +132,11 @@ const LABEL_WIDTH: usize = 9;
 
 /// Describes a job with its history. Long payloads and outputs are cut.
 fn describe(job: &wire::Job) -> String {
-    let wire::Job { id, priority, attempt, max_attempts, submit_index, .. } = job;
+    let wire::Job { id, priority, attempt, submit_index, .. } = job;
     let state = job_state(job.state);
     let handler = plain(&job.handler);
     let queue = plain(&job.queue);
-    let attempts = format!("attempt {attempt} of {max_attempts}, submitted at index {submit_index}");
+    let attempts = format!("attempt {attempt} of {}, submitted at index {submit_index}", job.attempts_granted());
     let mut description =
         format!("job {id} {state}: handler {handler}, queue {queue}, priority {priority}, {attempts}");
     let shorten = |bytes: &[u8], name: &str| excerpt(bytes, LABEL_WIDTH, &format!("raftdeck job {id} --{name}"));
@@ -209,6 +209,12 @@ mod tests {
         let cut = wire::Job { history_dropped: 27, ..wire::Job::default() };
         assert!(describe(&cut).contains("older events not kept: 27"));
         assert!(!describe(&wire::Job::default()).contains("not kept"));
+    }
+
+    #[test]
+    fn an_attempt_that_a_retry_has_granted_counts_in_the_total() {
+        let retried = wire::Job { attempt: 2, max_attempts: 1, ..wire::Job::default() };
+        assert!(describe(&retried).contains("attempt 2 of 2"));
     }
 
     #[test]

@@ -72,7 +72,7 @@ fn summary(model: &Model, job: &Job) -> Line<'static> {
         line.push_span(skin.span(Tone::Dim, format!(" {} ago", age(at_ms, model.shown().now.unix_ms))));
     }
     if job.attempt > 0 {
-        let attempts = format!("{} of {}", job.attempt, values::count(job.max_attempts as usize, "attempt"));
+        let attempts = format!("{} of {}", job.attempt, values::count(job.attempts_granted() as usize, "attempt"));
         let text =
             if job.token.is_some() { format!(", in attempt {}", job.attempt) } else { format!(", after {attempts}") };
         line.push_span(skin.span(Tone::Dim, text));

@@ -78,7 +78,7 @@ fn draw_card(skin: &Skin, story: &Story<'_>, mut canvas: Canvas<'_>) {
     let duration = str::from_utf8(&job.payload).ok().and_then(|ms| ms.parse().ok()).filter(|_| job.handler == SLEEP);
     let work = duration.map_or_else(|| job.handler.clone(), |ms| format!("{SLEEP} {}", format_span_ms(ms)));
     let work = Line::from(skin.span(Tone::Title, shorten(&work, cells)));
-    let attempt = labelled("attempt ", &format!("{} of {}", job.attempt, job.max_attempts));
+    let attempt = labelled("attempt ", &format!("{} of {}", job.attempt, job.attempts_granted()));
     let holder = match story.running() {
         Some(attempt) => labelled("held by ", &format!("{}, token {}", attempt.worker, attempt.token)),
         None => labelled("held by ", "nobody"),
