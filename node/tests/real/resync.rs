@@ -212,7 +212,8 @@ async fn a_snapshot_that_becomes_corrupt_is_taken_again() {
     let segments = fs::read_dir(cluster.data(leader).join("payloads")).unwrap().map(|file| file.unwrap().path());
     let segment = segments.filter(|path| fs::metadata(path).unwrap().len() > 20 * LARGE as u64).max().unwrap();
     let file = fs::OpenOptions::new().read(true).write(true).open(segment).unwrap();
-    let (last, mut byte) = (file.metadata().unwrap().len() - 3 * LARGE as u64 / 2, [0]);
+    let last = file.metadata().unwrap().len() - 3 * LARGE as u64 / 2;
+    let mut byte = [0];
     file.read_exact_at(&mut byte, last).unwrap();
     file.write_all_at(&[byte[0] ^ 1], last).unwrap();
     heal(&cluster, leader).await;

@@ -73,7 +73,8 @@ async fn a_purge_returns_the_space_and_a_backup_has_only_the_kept_payloads() {
     let kept = [1, 51, 101, 151];
     assert_payloads(&cluster, kept).await;
 
-    let (backup, handlers) = (cluster.path("jobs.backup"), cluster.path("handlers.toml"));
+    let backup = cluster.path("jobs.backup");
+    let handlers = cluster.path("handlers.toml");
     cluster.run(&format!("backup {}", backup.display()));
     assert!(bytes_of([backup.clone()]) < 7 * PAYLOAD_BYTES as u64, "the backup has deleted payloads");
     fs::write(&handlers, HANDLERS).unwrap();

@@ -85,7 +85,7 @@ fn describe_build() -> rusqlite::Result<String> {
     Ok(build)
 }
 
-/// The size of a database once its write-ahead log is checkpointed, with the payloads that it refers to.
+/// The size of a database once its write-ahead log is checkpointed. Payloads in segments are included.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct DatabaseSize {
     pub file_bytes: u64,

@@ -247,9 +247,10 @@ impl Disk {
 
     /// Checks the counts and the garbage of a node that has been at rest for a while.
     pub(crate) fn check_settled_segments(&self) -> Result<(), Violation> {
-        let Some(open) = self.open.as_ref().filter(|_| !self.is_corrupted.get() && !self.drive.is_dead()) else {
+        if self.is_corrupted.get() || self.drive.is_dead() {
             return Ok(());
-        };
+        }
+        let Some(open) = &self.open else { return Ok(()) };
         let claimed = open.state.segments.payloads();
         let counted = recount(&open.state_conn).unwrap_or_default();
         require(claimed == counted, "the counts of segments equal a recount", || format!("{claimed:?}, {counted:?}"))?;

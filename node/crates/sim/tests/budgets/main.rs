@@ -1,6 +1,5 @@
 //! Counts what one job costs a node, from its submit until both databases have it. The node is the only voter, so its
-//! state has its own copy of a payload. The figures are independent of the
-//! machine. Run with `--nocapture` to see them.
+//! state has its own copy of a payload. The figures are independent of the machine. Run with `--nocapture` to see them.
 //!
 //! The allocations are those of Rust code, the simulated disk included. SQLite's own are not counted.
 

@@ -39,7 +39,8 @@ impl Replica {
 
     /// Takes the entries to whose bytes the changes that were just taken may refer.
     ///
-    /// The only voter gets none. No peer could repair its payloads, so its state and its log have a copy each.
+    /// Returns no entries if this replica is the only voter. No peer could repair a payload, so the state and the log
+    /// each keep a copy.
     pub fn take_sources(&mut self) -> Vec<Source> {
         let sources = std::mem::take(&mut self.sources);
         if !self.is_only_voter() && self.machine.format().has(Feature::PayloadsInSegments) {

@@ -253,7 +253,8 @@ mod tests {
     const START: Place = Place { segment: 3, offset: 100, length: 0 };
 
     fn tail_of(lengths: &[usize]) -> (Vec<u8>, Vec<Frame>) {
-        let (mut tail, mut frames) = (Vec::new(), Vec::new());
+        let mut tail = Vec::new();
+        let mut frames = Vec::new();
         for (index, length) in (1..).zip(lengths) {
             let entry = Entry { index: Index(index), term: Term(2), kind: EntryKind::Command(vec![7; *length].into()) };
             let offset = START.offset + (tail.len() + HEADER_BYTES) as u64;

@@ -66,7 +66,7 @@ struct ChunkedFile {
     trailer: Trailer,
 }
 
-/// Keeps `state.db` as it is now, until [`thaw`]. Returns its size, with the payloads that it refers to.
+/// Keeps `state.db` as it is now, until [`thaw`]. Returns the size of the file plus its payloads in segments.
 ///
 /// # Errors
 /// The disk failed: the process must end.
