@@ -368,7 +368,7 @@ def test_a_url_is_no_address():
 
 def test_what_a_retry_cannot_mend_is_not_retried(start, run_job):
     start(lambda job: {"large": "x" * 70_000, "object": object()}[job.json()])
-    for payload, error in [('"large"', "65536"), ('"object"', "cannot be encoded"), ("{", "no JSON")]:
+    for payload, error in [('"large"', "65536"), ('"object"', "cannot be encoded"), ("{", "not JSON")]:
         job = run_job(payload, retry_delay_ms=1)
         assert (job.state, job.attempt) == (wire.JOB_STATE_DISCARDED if payload == "{" else wire.JOB_STATE_COMPLETED, 1)
         assert error in job.error

@@ -121,7 +121,7 @@ def test_a_handler_is_called_without_a_node():
     seen = call_handler(handler, {"id": 3}, attempt=2, steps={"old": "paid"}, parents=[[1]])
     assert seen == ({"id": 3}, 2, b"paid", b"7", [1])
     assert asyncio.run(call_handler(async_handler, [5])) == [5]
-    with pytest.raises(Discard, match="no JSON"):
+    with pytest.raises(Discard, match="not JSON"):
         call_handler(handler, "{")
 
 

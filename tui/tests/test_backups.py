@@ -41,7 +41,7 @@ def test_a_backup_passes_through_pipes(own_cluster: Cluster, tmp_path: Path) -> 
     cluster.run("submit", "echo", "kept", "--wait")
     backup = subprocess.check_output(cluster.command("backup", "-"), timeout=TIMEOUT)
     restore = Cluster(tmp_path / "new").command("restore", "-")
-    assert b"with 1 jobs" in subprocess.check_output(restore, input=backup, timeout=TIMEOUT)
+    assert b"with 1 job" in subprocess.check_output(restore, input=backup, timeout=TIMEOUT)
 
     reader, writer = os.pipe()
     os.close(reader)

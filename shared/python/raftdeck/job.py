@@ -382,4 +382,4 @@ def _json(text: bytes, what: str) -> Any:
     try:
         return json.loads(text)
     except ValueError as error:
-        raise Discard(f"{what} is no JSON: {error}") from error
+        raise Discard(f"{what} is not JSON: {error}") from error

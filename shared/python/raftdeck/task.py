@@ -173,7 +173,7 @@ class Task(Generic[P, R, D]):
         try:
             fields = parse_exactly(job.payload) if job.payload else {}
         except ValueError as error:
-            raise Discard(f"the payload is no JSON: {error}") from error
+            raise Discard(f"the payload is not JSON: {error}") from error
         if not isinstance(fields, dict):
             raise Discard(f"expected a JSON object with the arguments of {self.name}, got {job.payload!r:.80}")
         try:

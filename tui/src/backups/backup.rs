@@ -46,7 +46,7 @@ use raftdeck_shared::{
     plain::plain,
     wire::{BackupHeader, BackupRequest, BackupSource, Member, MembersReply, backup_part::Part},
 };
-use raftdeck_text::{ms, now_ms};
+use raftdeck_text::{count, ms, now_ms};
 use raftdeck_types::WallTime;
 use serde::Serialize;
 use tempfile::NamedTempFile;
@@ -148,11 +148,12 @@ async fn run(target: &Target, args: &Backup, out: &Out) -> Result<Outcome, Failu
         incomplete_groups: gaps,
     };
     let path = plain(&path);
+    let jobs = count(jobs as usize, "job");
     let text = match groups {
-        0 => format!(
-            "{path}: {jobs} jobs as of log index {index}, {bytes} bytes, copied from {node} in {took_ms} ms{lines}"
-        ),
-        _ => format!("{path}: {jobs} jobs of {groups} groups, {bytes} bytes, copied in {took_ms} ms{lines}"),
+        0 => {
+            format!("{path}: {jobs} as of log index {index}, {bytes} bytes, copied from {node} in {took_ms} ms{lines}")
+        }
+        _ => format!("{path}: {jobs} of {groups} groups, {bytes} bytes, copied in {took_ms} ms{lines}"),
     };
     let outcome = Outcome::new(&report, text);
     if is_stdout {

@@ -197,7 +197,7 @@ async fn write(checked: &Checked, hold: bool) -> Result<Outcome, Failure> {
     }
     let took_ms = ms(start.elapsed());
     let nodes = count(names.len(), "node");
-    let what = from_etcd.as_ref().map_or_else(|| format!("{jobs} jobs"), etcd::Converted::describe);
+    let what = from_etcd.as_ref().map_or_else(|| count(jobs as usize, "job"), etcd::Converted::describe);
     let done = format!("{nodes} of cluster {cluster} prepared with {what} in {took_ms} ms");
     let text = match cluster_dir {
         Some(cluster_dir) => format!("{done}; to start it: raftdeck up --dir {}{lines}", shell_path(&cluster_dir)),

@@ -303,6 +303,13 @@ async fn files_are_submitted_in_bulk_unless_one_is_too_large() {
     assert_eq!(fake.script.lock().unwrap().submitted.len(), 3);
 }
 
+#[test]
+fn bindings_are_a_table_like_any_other() {
+    let (code, stdout, _) = call(&["bindings", "--config", "/dev/null"]);
+    let headings = Vec::from_iter(stdout.lines().next().unwrap().split_whitespace());
+    assert_eq!((code, headings), (0, vec!["KEY", "NAME", "WHERE", "DOES"]));
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_submit_with_wait_fails_unless_the_job_completes() {
     use JobState::{Available, Completed, Discarded, Running};
@@ -313,7 +320,7 @@ async fn a_submit_with_wait_fails_unless_the_job_completes() {
     let (code, stdout, stderr) = call_at(&fake, &["submit", "echo", "--wait", "--json"]).await;
     let json = r#"{"id":18,"state":"discarded","index":42,"result":null,"error":"it broke","attempt":2}"#;
     assert_eq!((code, stdout.trim_end()), (1, json));
-    assert_eq!(stderr, "error: job 18 ended discarded: it broke\n");
+    assert_eq!(stderr, "error: job 18 was discarded: it broke\n");
     fake.script.lock().unwrap().states = vec![Running];
     let (code, stdout, stderr) = call_at(&fake, &["submit", "echo", "--wait", "--within", "50ms"]).await;
     assert_eq!((code, stdout.as_str()), (1, ""));

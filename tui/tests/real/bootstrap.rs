@@ -253,7 +253,7 @@ async fn corruption_is_reported_with_the_file_of_its_group() {
     let output = cluster.call(&["backup", &cluster.path("backup").display().to_string(), "--accept-data-loss"]);
     assert!(output.err.contains("damaged: g2.state.db: the payload of job"), "{output:?}");
     // The log still has the payload.
-    assert!(output.code == 0 && output.out.contains(": 1 jobs of 2 groups"), "{output:?}");
+    assert!(output.code == 0 && output.out.contains(": 1 job of 2 groups"), "{output:?}");
 }
 
 #[tokio::test]

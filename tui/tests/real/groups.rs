@@ -154,7 +154,7 @@ async fn a_backup_of_all_groups_is_restored_on_other_nodes() {
     let job = old.call(&["submit", "echo", "kept", "--wait", "--json"]).json()["id"].clone();
     old.run("drain n1");
     let [backup, short] = ["backup", "short"].map(|name| old.path(name).display().to_string());
-    assert!(old.run(&format!("backup {backup}")).contains("1 jobs of 3 groups"));
+    assert!(old.run(&format!("backup {backup}")).contains("1 job of 3 groups"));
     old.run("down");
     refuses(&old, "recover n2", 1, "name the groups without a quorum with --group");
 

@@ -130,7 +130,7 @@ async fn a_group_without_a_replica_is_left_out_and_its_ids_are_not_used_again() 
     }
     let backup = old.path("backup").display().to_string();
     let text = old.run(&format!("backup {backup} --accept-data-loss"));
-    assert!(text.contains("1 jobs of 3 groups") && text.contains("\ngroup 2 had no healthy replica to copy"), "{text}");
+    assert!(text.contains("1 job of 3 groups") && text.contains("\ngroup 2 had no healthy replica to copy"), "{text}");
 
     let (new, restored) = restore(&backup, &[]);
     // The node that is left is a learner of group 1.

@@ -80,7 +80,7 @@ fn only_a_person_is_asked() {
     terminal.run(&limit("--waiting 9"));
     shows("removes the limit 8");
     terminal.run("y");
-    shows("has these limits now, and no others\nwaiting 9");
+    shows("now has only these limits\nwaiting 9");
     // As under `ssh -t`, the command is the first process of a new terminal.
     let dir = cluster.path("").display().to_string();
     let words = ["limit", "mail", "--running", "1234", "--merge"];

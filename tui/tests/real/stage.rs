@@ -177,11 +177,11 @@ fn a_cut_off_leader_takes_a_job_and_loses_it() {
     stage.step_to("on 2 of 5, will be overwritten. Client was told: unknown");
     stage.terminal.keys(&["H"]);
     stage.step_to("overwritten, never committed. Client was told: unknown");
-    assert!(cluster.call(&["status"]).out.contains("time stands"));
+    assert!(cluster.call(&["status"]).out.contains("time is stopped"));
     let waiting = cluster.call(&["jobs"]);
-    assert!(waiting.err.contains("time stands"), "{waiting:?}");
+    assert!(waiting.err.contains("time is stopped"), "{waiting:?}");
     stage.terminal.keys(&["4"]);
-    stage.shows("this read waits while time stands");
+    stage.shows("this read waits while time is stopped");
 }
 
 #[test]
@@ -323,7 +323,7 @@ fn a_node_joins_step_by_step_through_two_majorities() {
     let temporary = TestDirectory::for_programs();
     let Some(stage) = Stage::demo("joint", 3, (120, 40), &temporary) else { return };
     stage.terminal.run("An4");
-    stage.shows("the preview waits while time stands");
+    stage.shows("the preview waits while time is stopped");
     stage.step_to("Do it");
     stage.confirm();
     stage.step_to("n4 is a learner");

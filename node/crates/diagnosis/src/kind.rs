@@ -451,7 +451,7 @@ const DESCRIPTIONS: &[Description] = &[
         name: "handler_failing",
         severity: Severity::Critical,
         hint: "fix it, then retry",
-        advice: "read the errors with `raftdeck {errors}` or, for retries of Celery, in the workers' logs; fix the cause, and retry only the jobs with that error",
+        advice: "read the errors with `raftdeck {errors}` or in the workers' logs; fix the cause, and retry only the jobs with that error",
     },
     Description {
         kind: Kind::JobsDiscarded,

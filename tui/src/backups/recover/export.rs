@@ -176,8 +176,11 @@ fn export_group(
     let generation = state.placement.origin().generation;
     let live_jobs = state.jobs.live_count();
     let mut lines = vec![format!(
-        "group {}: up to index {} of term {}, generation {generation}; {} jobs, {live_jobs} unfinished",
-        group.0, end.index.0, end.term.0, header.jobs
+        "group {}: up to index {} of term {}, generation {generation}; {}, {live_jobs} unfinished",
+        group.0,
+        end.index.0,
+        end.term.0,
+        count(header.jobs as usize, "job")
     )];
     lines.extend(loss_lines(&losses, IDS_SHOWN));
     if export.scope == Scope::All && generation > 0 && set_aside::has(&export.directories[0], group)? {

@@ -23,7 +23,7 @@ pub const REAL_TIME_GRACE: Duration = Duration::from_secs(1);
 
 /// What a command prints about a stopped clock.
 pub(crate) const TIME_STANDS: &str =
-    "time stands: a console has stopped the clock, and nothing commits until it runs again";
+    "time is stopped: a console has paused the clock, and nothing commits until it runs again";
 
 /// Measures elapsed cluster time, starting at the first reading.
 #[derive(Debug)]

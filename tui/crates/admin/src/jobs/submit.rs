@@ -444,7 +444,7 @@ async fn print_results(
         })?;
         if !has_completed {
             let cause = if ended.error.is_empty() { String::new() } else { format!(": {}", error_line(&ended.error)) };
-            first_failure.get_or_insert(format!("job {id} ended {state}{cause}"));
+            first_failure.get_or_insert(format!("job {id} was {state}{cause}"));
         }
     }
     first_failure.map_or(Ok(()), |message| Err(message.into()))

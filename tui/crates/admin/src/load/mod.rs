@@ -388,7 +388,7 @@ fn check_outcome(job: &Job, expected: JobState) -> Result<JobState, String> {
     let state = job_state(job.state);
     if state != expected.as_str() {
         let cause = if job.error.is_empty() { String::new() } else { format!(": {}", error_line(&job.error)) };
-        return Err(format!("job {id} ended {state}, not {expected}{cause}"));
+        return Err(format!("job {id} is {state}, not {expected}{cause}"));
     }
     let ends = job.history.iter().filter(|event| event.what.parse().is_ok_and(JobState::is_final)).count();
     if ends != 1 {

@@ -52,7 +52,7 @@ pub struct Limit {
     /// Report a problem if due jobs stay unfinished for longer than this, or `unlimited` [default: 5m]
     #[arg(long, value_name = "DURATION", value_parser = max_wait_ms)]
     max_wait: Option<u64>,
-    /// Report a problem if more than this share of jobs is discarded, such as 2.5% [default: 10%, and only on purpose]
+    /// Report a problem if more than this share of jobs is discarded, such as 2.5% [default: 0%, or 10% if handlers reject them]
     #[arg(long, value_name = "PERCENT", value_parser = max_discarded_ppm)]
     max_discarded: Option<u32>,
     /// Remove all limits
@@ -271,7 +271,7 @@ fn describe_stored(sent: &QueueLimits, stored: &[QueueLimits], has_changed: bool
         (false, false) => format!("queue {queue} has no limits"),
         (true, false) => format!("queue {queue} has no limits any more"),
         (false, true) => format!("queue {queue} has these limits already\n{limits}"),
-        (true, true) => format!("queue {queue} has these limits now, and no others\n{limits}"),
+        (true, true) => format!("queue {queue} now has only these limits\n{limits}"),
     }
 }
 

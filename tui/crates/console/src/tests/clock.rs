@@ -409,12 +409,12 @@ fn a_lesson_shows_the_answer_to_a_write_and_can_be_restarted() {
 fn a_request_that_waits_for_the_stopped_clock_says_so() {
     let mut console = slow_motion();
     console.keys("pw");
-    assert!(console.draw(80, 24).contains("time stands; p lets it run"));
+    assert!(console.draw(80, 24).contains("time is stopped; p lets it run"));
 
     console.enter("submit echo hello");
     console.keys("yv");
     wait(&mut console, 1_000);
-    assert_eq!(toast(&console), "submit echo waits while time stands; p lets it run");
+    assert_eq!(toast(&console), "submit echo waits while time is stopped; p lets it run");
     console.model.toast = None;
     wait(&mut console, 1_000);
     assert_eq!(console.model.toast, None);
@@ -425,7 +425,7 @@ fn a_preview_that_waits_for_the_stopped_clock_can_let_it_run() {
     let mut console = slow_motion();
     console.keys("p");
     console.enter("remove n5");
-    assert!(console.draw(80, 24).contains("the preview waits while time stands; p lets it run"));
+    assert!(console.draw(80, 24).contains("the preview waits while time is stopped; p lets it run"));
     assert_eq!(speed(&console.keys("p")), Some(100));
     assert!(console.model.dialog.is_some());
 }

@@ -289,7 +289,7 @@ pub(crate) fn explain_stopped_clock(model: &mut Model) {
     let Some(command_id) = model.pending.iter().find(waits).map(|(command_id, _)| *command_id) else { return };
     let Some(pending) = model.pending.get_mut(&command_id) else { return };
     pending.is_wait_explained = true;
-    let mut text = format!("{} waits while time stands", pending.title);
+    let mut text = format!("{} waits while time is stopped", pending.title);
     if model.may_set_clock() {
         text += &format!("; {} lets it run", model.keys.label("pause"));
     }

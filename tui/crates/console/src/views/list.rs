@@ -169,7 +169,7 @@ pub(super) fn data_notice(model: &Model, list: &List, kind: FeedKind) -> Option<
         // A leader serves a read only after its followers confirm its leadership, which needs time to run.
         return Some((
             Tone::Warn,
-            format!("this read waits while time stands; {} lets it run", model.keys.label("pause")),
+            format!("this read waits while time is stopped; {} lets it run", model.keys.label("pause")),
         ));
     }
     if list.has_query && kind == FeedKind::Rows && feed.error.is_none() && model.answer(list, kind).is_none() {

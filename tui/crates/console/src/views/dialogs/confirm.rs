@@ -75,7 +75,7 @@ pub(crate) fn draw(model: &Model, confirm: &Confirm, mut canvas: Canvas<'_>) {
                     text.add(
                         "",
                         Tone::Warn,
-                        &format!("the preview waits while time stands; {run} lets it run, esc cancels"),
+                        &format!("the preview waits while time is stopped; {run} lets it run, esc cancels"),
                     );
                 }
                 Ok(_) => text.add("", Tone::Dim, "reading what it would affect ...  esc cancels"),

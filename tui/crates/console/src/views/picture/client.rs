@@ -89,7 +89,7 @@ impl Client {
     pub(super) fn draw(&self, model: &Model, mut canvas: Canvas<'_>) {
         let is_held = model.is_live() && model.is_time_stopped() && model.live.calls.iter().any(Call::is_waiting);
         if is_held {
-            canvas.frame("Calls", Tone::Warn, &format!("time stands; {} lets it run", model.keys.label("pause")));
+            canvas.frame("Calls", Tone::Warn, &format!("time is stopped; {} lets it run", model.keys.label("pause")));
         } else {
             canvas.frame("Calls", Tone::Dim, "oldest first");
         }
