@@ -1,6 +1,6 @@
 """Reads the steps that a page asks the check to run, and writes their output back into the page.
 
-Comments on the lines before a block say how it is treated. CONTRIBUTING.md lists them, under "Change the manual".
+Comments on the lines before a block say how it is treated. docs/design/development.md lists them.
 """
 
 import re

@@ -9,7 +9,8 @@ from google.protobuf.message import Message
 from random_requests import USERS, puts_and_deletes
 from replies import Refusal, Reply
 
-PAGE = Path(__file__).resolve().parents[3] / "docs/reference/etcd-compatibility.md"
+ROOT = Path(__file__).resolve().parents[3]
+PAGES = (ROOT / "docs/guides/etcd.md", ROOT / "node/tests/etcd/README.md")
 STABLE_KEYS_MAX = 12  # etcd's sort keeps the order of ties up to this many keys.
 SORTED_BY = {1: "version", 2: "create_revision", 3: "mod_revision", 4: "value"}
 
@@ -162,4 +163,4 @@ def row(case: Difference) -> str | None:
 
 
 def is_documented(subject: str) -> bool:
-    return f"\n| {subject} |" in PAGE.read_text()
+    return any(f"\n| {subject} |" in page.read_text() for page in PAGES)

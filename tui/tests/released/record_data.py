@@ -1,6 +1,6 @@
 """Stores clusters, backups and a recording with the programs of a release, and what that release answers about them.
 
-CONTRIBUTING.md has the command. The interpreter must have the Python package of the release, with Celery.
+docs/design/releases.md has the command. The interpreter must have the Python package of the release, with Celery.
 
 For each cluster, `NAME.tar.gz` has its folder with the journals, a backup and a recording. `NAME.audit` has its audit
 log, and `NAME.json` the other answers. They hold for ten years: finished jobs are kept for a century, and the delayed

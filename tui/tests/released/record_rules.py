@@ -1,6 +1,6 @@
 """Stores logs that exercise the rules of `apply`, with the programs of a release.
 
-CONTRIBUTING.md has the command. The interpreter must have the Python package of the release. The nodes get their clock
+docs/design/releases.md has the command. The interpreter must have the Python package of the release. The nodes get their clock
 from libfaketime, because `raftdeck clock` reaches only ten minutes. If the library is not installed, set
 `FAKETIME_LIBRARY` to its path.
 

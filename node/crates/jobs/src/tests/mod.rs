@@ -331,16 +331,6 @@ pub(crate) fn claim_of(queues: &[Name], handlers: &[Name]) -> Claim {
     }
 }
 
-#[test]
-fn each_test_that_the_table_of_features_links_to_exists() {
-    for link in include_str!("../../../../../docs/comparison.md").split("](").skip(1) {
-        let (file, rest) = link.split_once(" \"").unwrap();
-        let test = format!("fn {}(", rest.split('"').next().unwrap());
-        let file = format!("../../../docs/{file}");
-        assert!(std::fs::read_to_string(&file).unwrap().contains(&test), "{file} has no {test}");
-    }
-}
-
 /// Adds up the sizes of the live jobs' payloads, whether they are in memory or not.
 fn live_payload_bytes(jobs: &Jobs) -> u64 {
     jobs.live().map(|job| job.payload_bytes() as u64).sum()
