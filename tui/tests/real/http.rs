@@ -163,7 +163,7 @@ fn each_route_permits_the_roles_that_the_manual_names() {
                 .lines()
                 .find(|row| row.starts_with(&format!("| `{line}`")))
                 .unwrap_or_else(|| panic!("no row for {line}"));
-            let (roles, line) = (row.split('|').nth(3).unwrap(), line.replace("{id}", "7").replace("{name}", "x"));
+            let (roles, line) = (row.split('|').nth(2).unwrap(), line.replace("{id}", "7").replace("{name}", "x"));
             assert_eq!(send(&cluster, 0, &line, &[], "").0, 401, "{line}");
             assert_eq!(send(&cluster, 0, &line, &["Authorization: Bearer a-admin.guess"], "").0, 401, "{line}");
             for (role, header) in &tokens {

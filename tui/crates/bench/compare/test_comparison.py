@@ -164,11 +164,13 @@ def test_a_short_window_never_reaches_the_page() -> None:
     assert not compare.parse(["--seconds", "20"]).print
 
 
-def test_a_caption_names_only_another_machine(tmp_path: Path) -> None:
+def test_a_caption_names_only_another_build_or_machine(tmp_path: Path) -> None:
     file = tmp_path / "page.md"
     file.write_text("The machine has 12 cores.\n## Jobs\nOne run: old; 2 cores.")
     assert page.caption("One run", ["new"], "12 cores", file) == "One run: new."
     assert page.caption("One run", ["new"], "2 cores", file) == "One run: new; 2 cores."
+    file.write_text("The machine has 12 cores. The node is new.\n## Jobs")
+    assert page.caption("One run", ["new"], "12 cores", file) == "One run."
 
 
 def test_given_programs_reach_the_page_only_with_the_name_of_their_build(tmp_path: Path) -> None:

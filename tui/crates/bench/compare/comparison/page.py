@@ -119,12 +119,10 @@ def split(text: str, part: str) -> tuple[str, str]:
 
 
 def caption(basis: str, versions: Iterable[str], machine: str, page: Path = PAGE) -> str:
-    """Returns a caption. It names the machine only if that is not the one in the page's introduction."""
+    """Returns a caption. It leaves out the build and the machine if the page's introduction names them."""
     introduction = page.read_text().partition("\n## ")[0]
-    facts = list(versions)
-    if f" {machine}." not in introduction:
-        facts.append(machine)
-    return f"{basis}: {'; '.join(facts)}."
+    facts = [fact for fact in (*versions, machine) if f" {fact}." not in introduction]
+    return f"{basis}: {'; '.join(facts)}." if facts else f"{basis}."
 
 
 def write(part: str, report: Report, caption: str, page: Path = PAGE) -> None:
