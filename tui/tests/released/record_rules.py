@@ -1,7 +1,7 @@
 """Stores logs that exercise the rules of `apply`, with the programs of a release.
 
-docs/design/releases.md has the command. The interpreter must have the Python package of the release. The nodes get their clock
-from libfaketime, because `raftdeck clock` reaches only ten minutes. If the library is not installed, set
+docs/design/releases.md has the command. The interpreter must have the Python package of the release. The nodes get
+their clock from libfaketime, because `raftdeck clock` reaches only ten minutes. If the library is not installed, set
 `FAKETIME_LIBRARY` to its path.
 
 Each group's log becomes `rules-CLUSTER-GROUP.entries`, which `node/crates/replica/tests/replay` replays. All numbers in
