@@ -110,7 +110,11 @@ impl EnduranceRun<'_> {
     /// The disk has room for only one snapshot at a time, so the groups must take turns.
     fn room_for_one_snapshot(&mut self, node: NodeId) -> Result<(), Violation> {
         self.fall_behind(node, 500)?;
-        self.leave_free(node, FREE_BYTES_MIN as usize / 2 + self.state_bytes(node) + (3 << 19));
+        // A snapshot has the size of its sender's state. If the sender keeps its payloads in segments, that state may
+        // have free pages which this node has filled.
+        let sizes = self.nodes.first().ids().into_iter().map(|sender| self.state_bytes(sender));
+        let snapshot_bytes = sizes.max().expect("there are nodes");
+        self.leave_free(node, FREE_BYTES_MIN as usize / 2 + snapshot_bytes + (3 << 19));
         self.start(node)?;
         self.load_until(LIGHT_JOB_BYTES, |groups, commits| {
             let drives = groups.iter().filter_map(|group| group.drive(node));
