@@ -1,6 +1,5 @@
-"""Films the live demo with its nodes in panes, for the README. The argument is the programs' folder."""
+"""Films the demo that the README's first command starts. The argument is the programs' folder."""
 
-import re
 import sys
 import threading
 import time
@@ -12,15 +11,18 @@ from programs import Programs
 from screenshots import CAMERA, draw, point_camera, shot
 from terminal import Terminal, opened
 
-COLUMNS = 132
-ROWS = 42
-FRAME_S = 0.2
+COLUMNS = 120
+ROWS = 36
+FRAME_S = 0.3
 
 # The film is sped up to this length.
-FILM_S = 22
+FILM_S = 30
 
 # A viewer needs a moment to see what a key has done.
-BEAT_S = 1
+BEAT_S = 2
+
+# The job must still be running when the film has found it and killed its node.
+JOB_MS = 12_000
 
 
 @contextmanager
@@ -53,54 +55,77 @@ def press(terminal: Terminal, key: str, meaning: str) -> None:
     terminal.press(key)
 
 
-def leader_of(terminal: Terminal, term: int) -> str:
-    return terminal.expect(rf"(n\d) leads term {term}")[1]
-
-
-def click_leader(terminal: Terminal, node: str) -> None:
-    card = terminal.expect(rf"{node} +LEADER ★")
+def click(terminal: Terminal, node: str) -> None:
+    """Selects a node in the first place where the screen shows it with its role."""
+    card = terminal.expect(rf"{node} +(LEADER|follower)")
     above = card.string[: card.start()]
     row = above.count("\n") + 1
     column = len(above.rpartition("\n")[2]) + 1
+    if above.rstrip().endswith("▶"):
+        return  # A second click would mark the node.
     show(terminal, "click", f"selects {node}")
     terminal.press("-l", f"\x1b[<0;{column};{row}M\x1b[<0;{column};{row}m")
-    terminal.expect(f"▶ {node}")
+    terminal.expect(f"▶ ?{node}")
+
+
+def next_leader(terminal: Terminal, old: str) -> str:
+    return terminal.expect(rf"(?!{old})(n\d) leads term")[1]
+
+
+def break_two_leaders(terminal: Terminal) -> None:
+    first = terminal.expect(r"(n\d) leads term")[1]
+    click(terminal, first)
+    press(terminal, "K", f"kills the leader, {first}. The others hold an election")
+    second = next_leader(terminal, first)
+    time.sleep(BEAT_S)
+    press(terminal, "r", "restarts the old leader")
+    terminal.expect("5 of 5 nodes")
+    time.sleep(BEAT_S)
+    click(terminal, second)
+    press(terminal, "x", f"cuts the new leader off, {second}. The majority keeps working")
+    next_leader(terminal, second)
+    time.sleep(2 * BEAT_S)
+    press(terminal, "H", "heals the network")
+    terminal.expect("No problems")
+    time.sleep(BEAT_S)
+
+
+def kill_the_node_of_a_job(terminal: Terminal) -> None:
+    command = f":submit sleep {JOB_MS} --retry-delay 1s"
+    show(terminal, command, "submits a long job")
+    terminal.enter(command)
+    terminal.expect(r"job \d+ submitted")
+    press(terminal, "4", "lists the jobs")
+    terminal.enter("/handler:sleep")
+    terminal.expect(r"▶ +\d+ +● running +default +sleep")
+    press(terminal, "J", "follows the job")
+    holder = terminal.expect(r"held by (n\d)")[1]
+    time.sleep(BEAT_S)
+    click(terminal, holder)
+    press(terminal, "K", f"kills {holder}, which runs the job. Its lease runs out")
+    successor = terminal.expect(rf"held by (?!{holder})(n\d)")[1]
+    press(terminal, "r", f"restarts {holder}. Meanwhile {successor} runs the job, with a higher token")
+    terminal.expect(r"JOB \d+ +✓ completed")
     time.sleep(BEAT_S)
 
 
 def play(terminal: Terminal) -> None:
     time.sleep(BEAT_S)
-    press(terminal, "K", f"kills the leader, {leader_of(terminal, 1)}. The others hold an election")
-    second = leader_of(terminal, 2)
-    time.sleep(BEAT_S)
-    press(terminal, "r", "restarts the old leader")
-    terminal.expect("5 of 5 nodes")
-    time.sleep(BEAT_S)
-    click_leader(terminal, second)
-    press(terminal, "x", f"cuts the new leader off, {second}")
-    time.sleep(BEAT_S)
-    press(terminal, "w", f"writes x=1 on {second}, which cannot commit it")
-    third = leader_of(terminal, 3)
-    time.sleep(BEAT_S)  # The cards move when the leader changes.
-    click_leader(terminal, third)
-    press(terminal, "w", f"writes x=2 on the side of the majority, where {third} now leads")
-    terminal.expect(re.escape("✓ done"))
-    time.sleep(BEAT_S)
-    press(terminal, "H", "heals the network. The majority's log overwrites x=1")
-    terminal.expect(rf"{second} follower .*no-op .*x=2")
-    time.sleep(3 * BEAT_S)
+    break_two_leaders(terminal)
+    kill_the_node_of_a_job(terminal)
+    press(terminal, "3", "opens History: each cause with its outcome")
+    terminal.expect("Episodes")
+    time.sleep(4 * BEAT_S)
 
 
 def main() -> None:
     with opened(Programs(Path(sys.argv[1]).resolve(), has_default_timing=True), COLUMNS, ROWS) as terminal:
         point_camera(terminal, COLUMNS, ROWS + 1)
         terminal.tmux("set-option", "-g", "status-style", "default")
-        command = "raftdeck demo --slow --panes"
+        command = "raftdeck demo"
         show(terminal, "$", command)
         terminal.enter(f"{command} --theme dark; echo ended $?")
-        terminal.expect(r"(?s)(no-op +t1 +2.*){5}")
-        terminal.press("+")
-        time.sleep(5 * BEAT_S)
+        terminal.expect(r"so far: \d{3} acknowledged")  # The charts have something to show by then.
         with filming(terminal) as frames:
             play(terminal)
         draw(frames, COLUMNS, ROWS + 1, "demo", FILM_S / len(frames))
