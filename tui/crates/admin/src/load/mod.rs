@@ -414,7 +414,7 @@ mod tests {
         };
         let completed = job(JobState::Completed, &["submitted", "claimed", "completed"]);
         assert_eq!(check_outcome(&completed, JobState::Completed), Ok(JobState::Completed));
-        assert_eq!(check_outcome(&completed, JobState::Discarded), Err("job 7 ended completed, not discarded".into()));
+        assert_eq!(check_outcome(&completed, JobState::Discarded), Err("job 7 is completed, not discarded".into()));
         let twice = job(JobState::Completed, &["submitted", "claimed", "completed", "completed"]);
         assert_eq!(check_outcome(&twice, JobState::Completed), Err("job 7 ended 2 times".into()));
         let failed = job(JobState::Discarded, &["submitted", "claimed", "failed", "discarded"]);
