@@ -18,6 +18,7 @@ use raftdeck_shared::{
 };
 use raftdeck_state_machine::LogFormat;
 use rand::RngExt as _;
+use tokio_rusqlite::rusqlite::Connection;
 
 use super::{Clock, Cluster, Node, Scheduled, network::NetworkConditions};
 use crate::{disk::vfs::Drive, violation::Violation};
@@ -224,6 +225,11 @@ impl Cluster {
     /// Flips a bit in a stored job. Returns false if the node is down or has not stored the job.
     pub fn flip_job(&self, id: NodeId, job: JobId) -> bool {
         self.nodes[&id].disk.flip_job(job)
+    }
+
+    /// Lets `corrupt` damage the state database of a running node. Returns `None` if the node is down.
+    pub(crate) fn corrupt_state<T>(&self, id: NodeId, corrupt: impl FnOnce(&Drive, &Connection) -> T) -> Option<T> {
+        self.nodes[&id].disk.corrupt_state(corrupt)
     }
 
     /// Crashes a node, and replaces its data directory with an old copy.

@@ -251,6 +251,12 @@ impl Disk {
         })
     }
 
+    /// Lets `corrupt` damage the state database of a running node. Returns `None` if the node is down.
+    pub(crate) fn corrupt_state<T>(&self, corrupt: impl FnOnce(&Drive, &Connection) -> T) -> Option<T> {
+        self.is_corrupted.set(true);
+        self.open.as_ref().map(|open| corrupt(&self.drive, &open.state_conn))
+    }
+
     /// Corrupts the checksum of a log entry.
     pub(crate) fn corrupt_entry(&self, index: Index) {
         self.is_corrupted.set(true);

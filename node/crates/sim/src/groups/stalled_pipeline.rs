@@ -100,7 +100,7 @@ impl<'a> PipelineRun<'a> {
         self.until_all_keep(STAGE_JOBS)?;
         let damaged = parents[self.rng.random_range(0..STAGE_JOBS)].0.cast_signed();
         let leader = self.leader()?;
-        let is_flipped = self.group.read_state(leader, |conn, _| corruption::flip_result(conn, damaged));
+        let is_flipped = self.group.corrupt_state(leader, |_, conn| corruption::flip_result(conn, damaged));
         assert_eq!(is_flipped, Some(Ok(true)), "{leader} has not stored the result of job {damaged}");
 
         self.run_children(children, &results)?;

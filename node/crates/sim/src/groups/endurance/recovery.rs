@@ -136,8 +136,7 @@ impl EnduranceRun<'_> {
         self.load_for(8_000)?;
         let group = self.nodes.groups.last_mut().expect("there are groups");
         let Some(node) = group.leader() else { return Ok(()) };
-        let drive = group.drive(node).expect("the node exists");
-        let broken = group.read_state(node, |conn, _| corruption::break_finished_jobs_in_use(drive, conn));
+        let broken = group.corrupt_state(node, corruption::break_finished_jobs_in_use);
         assert_eq!(broken, Some(Ok(())), "the disk of the leader works");
         let until_ms = self.nodes.now_ms() + 25_000;
         let mut has_handed_over = false;
