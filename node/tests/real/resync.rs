@@ -208,14 +208,14 @@ async fn a_snapshot_that_becomes_corrupt_is_taken_again() {
     let term = cluster.status(leader).await.unwrap().term;
     let lines = |node: usize, what: &str| cluster.log_of(node).lines().filter(|l| l.contains(what)).count();
     let made = lines(leader, "made a snapshot as of");
-    // Flip a bit in one of the last payloads.
+    // Flip a bit in a payload that has not been sent. The snapshot may be a few entries behind, so spare the last ones.
     let segments = fs::read_dir(cluster.data(leader).join("payloads")).unwrap().map(|file| file.unwrap().path());
     let segment = segments.filter(|path| fs::metadata(path).unwrap().len() > 20 * LARGE as u64).max().unwrap();
     let file = fs::OpenOptions::new().read(true).write(true).open(segment).unwrap();
-    let last = file.metadata().unwrap().len() - 3 * LARGE as u64 / 2;
+    let offset = file.metadata().unwrap().len() - 17 * LARGE as u64 / 2;
     let mut byte = [0];
-    file.read_exact_at(&mut byte, last).unwrap();
-    file.write_all_at(&[byte[0] ^ 1], last).unwrap();
+    file.read_exact_at(&mut byte, offset).unwrap();
+    file.write_all_at(&[byte[0] ^ 1], offset).unwrap();
     heal(&cluster, leader).await;
     equal(&cluster, leader, follower).await;
     let found = (lines(leader, "is damaged; making another"), lines(leader, "made a snapshot as of"));
