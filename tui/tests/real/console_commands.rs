@@ -81,7 +81,7 @@ fn what_changes_while_its_confirmation_is_open_is_left_alone() {
     cluster.run("limit mail --running 6");
     confirm(&terminal, "the limits of queue mail changed after");
     ask(&terminal, "limit mail --rate 9/1m", "running 6");
-    confirm(&terminal, "has these limits now");
+    confirm(&terminal, "now has only these limits");
 
     ask(&terminal, "schedule add s echo --cron @yearly", "there is no such schedule");
     confirm(&terminal, "schedule s: added");
