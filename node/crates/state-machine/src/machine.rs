@@ -181,7 +181,7 @@ impl<S: Service> Machine<S> {
         // Nothing can be running before the first timestamp, so there is nothing to skip.
         let step_ms = if self.now == LogTime::ZERO { Millis::ZERO } else { log_ms - self.now };
         let forwards_ms = self.skipped.get(&ROW).copied().unwrap_or(Millis::ZERO);
-        self.skipped.insert(ROW, forwards_ms + step_ms - elapsed_ms);
+        self.skipped.insert(ROW, forwards_ms + (step_ms - elapsed_ms));
         self.service.set_format(self.format());
         self.service.set_skipped(self.skipped().unwrap_or_default());
     }

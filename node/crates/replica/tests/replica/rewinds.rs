@@ -433,3 +433,15 @@ fn rate_windows_and_unique_periods_keep_their_length() {
         assert_eq!((log.claim().is_some(), is_duplicate(&mut log)), (true, false));
     }
 }
+
+/// A new leader's clock may be a little behind its predecessor's. Every release must apply its first entry alike.
+#[test]
+fn more_elapsed_time_than_the_stamps_show_is_no_step_back() {
+    let mut log = Log::new();
+    log.step_forwards(3_000);
+    let skipped = log.machine.skipped();
+    log.elapsed_ms = 118;
+    log.step_forwards(100);
+    assert_eq!(log.machine.skipped(), skipped);
+    assert_eq!(log.machine.service().jobs.rewinds().count(), 0);
+}
